@@ -1,5 +1,7 @@
 //! Stops of every kind: what was answered is there afterwards.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -36,22 +38,49 @@ fn create(handle: &ControllerHandle, name: &str, partitions: i32) {
     assert!(results[0].result.is_ok(), "{results:?}");
 }
 
-/// What lies on the disk while the process still runs: what a kill leaves.
-fn copy(from: &Path) -> tempfile::TempDir {
-    fn copy_dir(from: &Path, to: &Path) {
-        std::fs::create_dir_all(to).unwrap();
-        for item in std::fs::read_dir(from).unwrap() {
-            let item = item.unwrap();
-            let target = to.join(item.file_name());
-            if item.file_type().unwrap().is_dir() {
-                copy_dir(&item.path(), &target);
-            } else if item.file_name() != "reserve" {
-                std::fs::copy(item.path(), target).unwrap();
+/// Times and bytes of all that is in a folder; folders have no bytes.
+type State = BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)>;
+
+fn read_all(folder: &Path) -> io::Result<State> {
+    let mut all = State::new();
+    let mut paths = vec![folder.to_owned()];
+    while let Some(path) = paths.pop() {
+        let metadata = path.metadata()?;
+        if metadata.is_dir() {
+            for item in std::fs::read_dir(&path)? {
+                paths.push(item?.path());
             }
         }
+        let bytes = metadata.is_file().then(|| std::fs::read(&path)).transpose()?;
+        all.insert(path, (metadata.modified()?, bytes));
     }
+    Ok(all)
+}
+
+/// The folder at one moment. A running node writes and removes snapshots after it has answered, so one walk may see
+/// a mixture that was never there: only what two walks agree on counts.
+fn state_of(folder: &Path) -> State {
+    let agreed = (0..1000).find_map(|_| match (read_all(folder), read_all(folder)) {
+        (Ok(first), Ok(second)) => (first == second).then_some(first),
+        (Err(error), _) | (_, Err(error)) => {
+            assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
+            None
+        }
+    });
+    agreed.expect("the folder comes to rest")
+}
+
+/// What lies on the disk while the process still runs: what a kill leaves.
+fn copy(from: &Path) -> tempfile::TempDir {
     let to = tempfile::tempdir().unwrap();
-    copy_dir(from, to.path());
+    for (path, (_, bytes)) in state_of(from) {
+        let target = to.path().join(path.strip_prefix(from).unwrap());
+        match bytes {
+            None => std::fs::create_dir_all(target).unwrap(),
+            Some(_) if path.ends_with("reserve") => {}
+            Some(bytes) => std::fs::write(target, bytes).unwrap(),
+        }
+    }
     to
 }
 
@@ -162,24 +191,6 @@ fn a_damaged_store_stops_the_start_with_one_sentence() {
     assert!(error.starts_with(&start), "{error}");
     let remedy = ". What helps: where this node is the only controller, restore the whole folder";
     assert!(error.contains(remedy), "{error}");
-}
-
-/// Names, bytes and times of all that is in a folder.
-fn state_of(folder: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
-    let mut all = Vec::new();
-    let mut paths = vec![folder.to_owned()];
-    while let Some(path) = paths.pop() {
-        let modified = path.metadata().unwrap().modified().unwrap();
-        if path.is_dir() {
-            paths.extend(std::fs::read_dir(&path).unwrap().map(|item| item.unwrap().path()));
-            all.push((path, modified, Vec::new()));
-        } else {
-            let bytes = std::fs::read(&path).unwrap();
-            all.push((path, modified, bytes));
-        }
-    }
-    all.sort();
-    all
 }
 
 /// After a kill, with snapshots and without; and what is damaged is named where it lies.
