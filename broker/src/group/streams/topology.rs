@@ -21,6 +21,12 @@ pub(crate) type Topology = StreamsGroupTopologyValue;
 /// More than any application has. The time to configure a topology grows with the square.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
+/// Of all subtopologies together; each may be looked for once for every subtopology.
+const REPARTITION_TOPICS_MAX: usize = 2 * SUBTOPOLOGIES_MAX;
+
+/// Of all subtopologies together. The assignor has each in memory, and a few bytes can ask for billions.
+const TASKS_MAX: i64 = 200_000;
+
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Configured {
     /// By the ids of subtopologies.
@@ -49,6 +55,12 @@ pub(crate) fn configure(
     if parts.len() > SUBTOPOLOGIES_MAX {
         return Err(Problem::Invalid(format!("More than {SUBTOPOLOGIES_MAX} subtopologies.")));
     }
+    let repartitioned = parts.iter().flat_map(|part| &part.repartition_source_topics);
+    if repartitioned.count() > REPARTITION_TOPICS_MAX {
+        return Err(Problem::Invalid(format!(
+            "More than {REPARTITION_TOPICS_MAX} repartition topics."
+        )));
+    }
     let sources = parts.iter().flat_map(|part| &part.source_topics);
     let missing: BTreeSet<&str> =
         sources.filter(|topic| partitions_of(topic).is_none()).map(|topic| &**topic).collect();
@@ -68,9 +80,10 @@ pub(crate) fn configure(
             let id = &part.subtopology_id;
             Problem::Invalid(format!("No source topics found for subtopology {id}"))
         })?;
+        let sources: BTreeSet<&StrBytes> = part.source_topics.iter().collect();
         for changelog in &part.state_changelog_topics {
             // The log of a table may be the very topic that it is read from.
-            if !part.source_topics.contains(&changelog.name) {
+            if !sources.contains(&changelog.name) {
                 counts.insert(changelog.name.clone(), task_count);
             }
         }
@@ -79,6 +92,9 @@ pub(crate) fn configure(
     }
     if configured.parts.len() < parts.len() {
         return Err(Problem::Invalid("Two subtopologies have the same id.".into()));
+    }
+    if configured.parts.values().map(|part| i64::from(part.task_count)).sum::<i64>() > TASKS_MAX {
+        return Err(Problem::Invalid(format!("More than {TASKS_MAX} tasks.")));
     }
     configured.missing = missing_topics(parts, &counts, &partitions_of)?;
     configured.counts = counts;
@@ -95,28 +111,25 @@ fn repartition_counts(
     let mut counts: BTreeMap<_, _> =
         fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect();
     // What is written out of another repartition topic has to wait for the number of that.
+    let mut open: Vec<&Subtopology> = parts.iter().collect();
     loop {
-        let before = counts.len();
-        let mut is_complete = true;
-        for part in parts {
-            let open = part.repartition_sink_topics.iter().any(|topic| !counts.contains_key(topic));
-            match part_count(part, &counts, partitions_of) {
-                Some(count) => {
-                    for topic in &part.repartition_sink_topics {
-                        counts.entry(topic.clone()).or_insert(count);
-                    }
-                }
-                None => is_complete &= !open,
+        let before = open.len();
+        open.retain(|part| {
+            let Some(count) = part_count(part, &counts, partitions_of) else { return true };
+            for topic in &part.repartition_sink_topics {
+                counts.entry(topic.clone()).or_insert(count);
             }
-        }
-        if is_complete {
+            false
+        });
+        if open.len() == before {
             break;
         }
-        if counts.len() == before {
-            let message = "Failed to compute number of partitions for all repartition topics. There may be \
-                           loops in the topology that cannot be resolved.";
-            return Err(Problem::Invalid(message.into()));
-        }
+    }
+    let mut written = open.iter().flat_map(|part| &part.repartition_sink_topics);
+    if written.any(|topic| !counts.contains_key(topic)) {
+        let message = "Failed to compute number of partitions for all repartition topics. There may be \
+                       loops in the topology that cannot be resolved.";
+        return Err(Problem::Invalid(message.into()));
     }
     if topics.clone().any(|topic| !counts.contains_key(&topic.name)) {
         let message = "Failed to compute number of partitions for all repartition topics, because a \
@@ -273,6 +286,32 @@ mod tests {
         // A log that exists, and one that is a source.
         assert_eq!(counts(&joining(&[], 0, "logged")), Ok(vec![("r".to_owned(), 3)]));
         assert_eq!(counts(&joining(&["b"], 0, "b")), Ok(vec![("r".to_owned(), 5)]));
+    }
+
+    /// As a changelog the topic has the partitions that it should, so nothing would have to be made.
+    #[test]
+    fn nobody_gets_billions_of_tasks() {
+        let mut greedy = joining(&[], 0, "log");
+        greedy.subtopologies[0].repartition_source_topics = vec![topic("logged", i32::MAX)];
+        greedy.subtopologies[0].state_changelog_topics.clear();
+        greedy.subtopologies[1].state_changelog_topics = vec![topic("logged", 0)];
+        assert_eq!(counts(&greedy), Err(Problem::Invalid("More than 200000 tasks.".into())));
+    }
+
+    #[test]
+    fn a_long_chain_does_not_ask_for_its_source_again_and_again() {
+        let link = |number: usize| Subtopology {
+            subtopology_id: number.to_string().into(),
+            source_topics: names(if number == 0 { &["a"] } else { &[] }),
+            repartition_source_topics: vec![topic(&format!("r{number}"), 0)],
+            repartition_sink_topics: names(&[&format!("r{}", (number + 1) % 100)]),
+            ..Subtopology::default()
+        };
+        let asked = std::cell::Cell::new(0);
+        let counting = |name: &StrBytes| existing(name).inspect(|_| asked.set(asked.get() + 1));
+        let configured = configure(&topology((0..100).rev().map(link).collect()), counting);
+        assert_eq!(configured.unwrap().parts["99"].task_count, 3);
+        assert!(asked.get() < 5, "{asked:?}");
     }
 
     #[test]
