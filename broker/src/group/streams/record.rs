@@ -20,6 +20,9 @@ use crate::group::modern::progress::{Held, Progress};
 use crate::group::modern::protocol::Records;
 use crate::group::record::Record;
 
+/// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.
+pub(super) const FIRST_STATE: i8 = 1;
+
 fn record(key: Key, value: Option<Value>) -> Record {
     Record::Modern { key, value }
 }
@@ -74,7 +77,7 @@ impl Records for Streams {
         let value = StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: progress.epochs.current,
             previous_member_epoch: progress.epochs.previous,
-            state: progress.step as i8,
+            state: progress.step as i8 + FIRST_STATE,
             active_tasks: held(assigned, Role::Active),
             standby_tasks: held(assigned, Role::Standby),
             warmup_tasks: held(assigned, Role::Warmup),

@@ -12,6 +12,7 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 use super::assignor::{Role, Tasks};
 use super::group::{Basis, StreamsGroup};
 use super::member::{Said, TaskKey};
+use super::record::FIRST_STATE;
 use super::topology::Topology;
 use crate::coordinator::owned::owned_str;
 use crate::group::modern::progress::{Held, Progress};
@@ -161,5 +162,21 @@ fn progress_of(value: &StreamsGroupCurrentMemberAssignmentValue) -> Progress<Tas
         (Role::Standby, &value.standby_tasks_pending_revocation),
         (Role::Warmup, &value.warmup_tasks_pending_revocation),
     ]);
-    replay::progress((epoch, value.previous_member_epoch), value.state, assigned, revoking)
+    let step = value.state.saturating_sub(FIRST_STATE);
+    replay::progress((epoch, value.previous_member_epoch), step, assigned, revoking)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::modern::progress::Step;
+
+    /// That they are written as they are read, every history of `machine/tests/streams.rs` shows.
+    #[test]
+    fn states_of_members_have_kafkas_numbers() {
+        for (state, step) in [(1, Step::Stable), (2, Step::Revoking), (3, Step::Waiting)] {
+            let value = StreamsGroupCurrentMemberAssignmentValue { state, ..Default::default() };
+            assert_eq!(progress_of(&value).step, step);
+        }
+    }
 }
