@@ -8,6 +8,7 @@ use protocol_codec::StrBytes;
 
 use super::assignor::Role;
 use super::topology::{Configured, Problem, Topology, configure};
+use crate::group::modern::epochs::LEAVES_FOR_NOW;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
 
@@ -75,6 +76,13 @@ impl StreamsGroup {
     /// Whether it waits for topics that only somebody else can make.
     pub(crate) fn lacks_source_topics(&self) -> bool {
         matches!(self.live.own.configured, Some(Err(Problem::MissingSourceTopics(_))))
+    }
+
+    /// Once everybody has stopped the application may start again. Static members stay members meanwhile.
+    pub(super) fn end_shutdown_if_done(&mut self) {
+        if self.members.values().all(|member| member.progress.epochs.current == LEAVES_FOR_NOW) {
+            self.live.own.shutdown = None;
+        }
     }
 
     /// Looks at the topics again, and says what the group's epoch rests on from now on.

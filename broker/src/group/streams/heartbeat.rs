@@ -136,9 +136,10 @@ pub(crate) fn leave(
 ) -> Result<StreamsAnswer, Refusal> {
     leaving::leave(ctx, group, &beat.sender())?;
     let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
-    if beat.request.shutdown_application && !group.members.is_empty() {
+    if beat.request.shutdown_application {
         group.live.own.shutdown = Some(owned_str(&member_id));
     }
+    group.end_shutdown_if_done();
     let response = Response { member_id, member_epoch, ..Response::default() };
     Ok(StreamsAnswer { response, missing: Vec::new() })
 }

@@ -103,9 +103,7 @@ impl Protocol for Streams {
 
     fn shrink(ctx: &mut Context<'_>, group: &mut StreamsGroup) {
         group.live.own.endpoint_epoch += 1;
-        if group.members.is_empty() {
-            group.live.own.shutdown = None;
-        }
+        group.end_shutdown_if_done();
         assigning::raise_epoch(ctx, group, true);
     }
 

@@ -4,8 +4,10 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{
     CopartitionGroup, Request, Response, Subtopology, TaskIds, TopicInfo, Topology,
 };
+use tests::barnabas::Node;
 use tests::client::Client;
-use tests::coordinator::eventually;
+use tests::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
+use tests::topics::create_topic;
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;
@@ -152,4 +154,23 @@ fn joined_topics_that_do_not_fit_are_named() {
         let status: Vec<_> = status.filter(|status| status.status_code < 5).collect();
         session.note("status", &status);
     });
+}
+
+#[test]
+fn a_static_member_has_its_tasks_again_after_its_application_was_shut_down() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, "t", 2, &[]);
+    wait_for_coordinator(&mut client, OF_GROUP, "static");
+    let of = |member| Request { instance_id: Some("i".into()), ..joining("static", member, "t") };
+    let before = work(&mut client, &of("old"));
+    let fatal =
+        Request { member_epoch: -2, topology: None, shutdown_application: true, ..of("old") };
+    assert_eq!(client.call(1, &fatal).error_code, 0);
+
+    let back = client.call(1, &of("new"));
+    assert_eq!(back.status, Some(Vec::new()));
+    assert_eq!((back.member_epoch, back.active_tasks), (before.member_epoch, before.active_tasks));
+    broker.stop();
 }
