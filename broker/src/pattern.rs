@@ -11,20 +11,31 @@ use regex::bytes::{Regex, RegexBuilder};
 /// What a compiled expression may take: one of a few bytes can ask for very much.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
+/// To ignore case, each character of a class is looked at, up to a million, before the size is known.
+const WIDE_CLASSES_MAX: usize = 64;
+
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
 
 /// The expression cannot be understood, or is too large.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error(transparent)]
-pub struct PatternError(#[from] regex::Error);
+pub enum PatternError {
+    #[error(transparent)]
+    Invalid(#[from] regex::Error),
+    #[error("more than {WIDE_CLASSES_MAX} classes beyond ASCII where case is ignored")]
+    TooWide,
+}
 
 impl Pattern {
     pub fn new(expression: &str) -> Result<Self, PatternError> {
-        let whole = format!(r"\A(?:{})\z", translated(expression));
+        let translated = translated(expression);
+        if ignores_case(&translated) && wide_classes(&translated) > WIDE_CLASSES_MAX {
+            return Err(PatternError::TooWide);
+        }
+        let whole = format!(r"\A(?:{translated})\z");
         // By itself it must make sense too: `a)(b` would in parentheses.
         let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
-        build(&translated(expression))?;
+        build(&translated)?;
         Ok(Self(build(&whole)?))
     }
 
@@ -38,6 +49,18 @@ impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
         self.0.as_str() == other.0.as_str()
     }
+}
+
+fn ignores_case(expression: &str) -> bool {
+    let mut groups = expression.split("(?").skip(1);
+    groups.any(|group| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i'))
+}
+
+/// How many classes may reach far beyond ASCII, at most.
+fn wide_classes(expression: &str) -> usize {
+    let marks = [r"\p", r"\P", r"\x{", r"\u", r"\U", "[^", "[:^"];
+    let ranges = expression.split('-').filter(|end| end.starts_with(|c: char| !c.is_ascii()));
+    ranges.count() + marks.iter().map(|mark| expression.matches(mark).count()).sum::<usize>()
 }
 
 /// The expression as the crate `regex` means it.
@@ -214,5 +237,15 @@ mod tests {
         }
         let huge = "(((a{1000}){1000}){1000})";
         assert!(Pattern::new(huge).is_err());
+    }
+
+    #[test]
+    fn what_would_take_minutes_to_compile_is_refused() {
+        for class in [r"\p{Any}", r"[\Wa]", r"[a-\x{10FFFF}]", "[a-\u{10FFFF}]"] {
+            let many = class.repeat(100);
+            assert!(matches!(Pattern::new(&format!("(?si){many}")), Err(PatternError::TooWide)));
+            assert!(Pattern::new(&many).is_ok());
+        }
+        assert!(Pattern::new(&format!("(?i){}", r"[a-z]\d".repeat(100))).is_ok());
     }
 }

@@ -5,6 +5,7 @@ use protocol_codec::messages::consumer_group_describe::DescribedGroup;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 
 use super::heartbeat::{Beat, check, refusal};
+use crate::blocking;
 use crate::coordinator::owned::owned_str;
 use crate::group::GroupCoordinator;
 use crate::group::api::unexpected;
@@ -21,7 +22,8 @@ impl GroupCoordinator {
     ) -> Response {
         let assignors: Vec<_> =
             self.config().consumer.assignors.iter().map(|one| one.name()).collect();
-        if let Err(refused) = check(&request, &assignors) {
+        let compiles = request.subscribed_topic_regex.as_ref().is_some_and(|one| !one.is_empty());
+        if let Err(refused) = blocking::allow_if(compiles, || check(&request, &assignors)) {
             return refusal(&refused);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
