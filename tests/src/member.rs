@@ -11,27 +11,45 @@ pub struct Member {
     pub group: String,
     pub id: String,
     pub epoch: i32,
-    topic: String,
+    subscription: Subscription,
     has: Vec<TopicPartitions>,
+}
+
+#[derive(Debug)]
+enum Subscription {
+    Topic(StrBytes),
+    Pattern(StrBytes),
 }
 
 impl Member {
     #[must_use]
     pub fn new(group: &str, id: &str, topic: &str) -> Self {
-        let (group, id, topic) = (group.to_owned(), id.to_owned(), topic.to_owned());
-        Self { group, id, epoch: 0, topic, has: Vec::new() }
+        let subscription = Subscription::Topic(topic.into());
+        Self { group: group.to_owned(), id: id.to_owned(), epoch: 0, subscription, has: Vec::new() }
+    }
+
+    /// One that reads all topics whose names match.
+    #[must_use]
+    pub fn matching(group: &str, id: &str, pattern: &str) -> Self {
+        Self { subscription: Subscription::Pattern(pattern.into()), ..Self::new(group, id, "") }
     }
 
     /// Its next heartbeat.
     #[must_use]
     pub fn request(&self) -> Request {
         let joins = self.epoch == 0;
+        let (subscribed_topic_names, subscribed_topic_regex) = match &self.subscription {
+            _ if !joins => (None, None),
+            Subscription::Topic(topic) => (Some(vec![topic.clone()]), None),
+            Subscription::Pattern(pattern) => (None, Some(pattern.clone())),
+        };
         Request {
             group_id: self.group.as_str().into(),
             member_id: self.id.as_str().into(),
             member_epoch: self.epoch,
             rebalance_timeout_ms: if joins { 60_000 } else { -1 },
-            subscribed_topic_names: joins.then(|| vec![StrBytes::from(self.topic.as_str())]),
+            subscribed_topic_names,
+            subscribed_topic_regex,
             topic_partitions: Some(self.has.clone()),
             ..Request::default()
         }

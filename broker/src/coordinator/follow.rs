@@ -39,7 +39,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 }
 
 /// Whether a machine may have to know: topics with their partitions and where the replicas are, brokers,
-/// features, settings of groups. Not who leads and who is in sync, which changes all the time.
+/// features, settings of groups, who may see what. Not who leads and who is in sync, which changes all the time.
 fn concerns_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
     let has_moved = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
         let replicas = |image: &MetadataImage, partition| {
@@ -48,10 +48,13 @@ fn concerns_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
         };
         partitions.iter().any(|one| replicas(&delta.previous, *one) != replicas(image, *one))
     };
+    let is_for_groups =
+        |kind| matches!(kind, ConfigResourceType::Group | ConfigResourceType::Broker);
     !delta.topics_created.is_empty()
         || !delta.topics_deleted.is_empty()
         || !delta.brokers_changed.is_empty()
         || delta.features_changed
-        || delta.configs_changed.keys().any(|resource| resource.kind == ConfigResourceType::Group)
+        || delta.security_changed
+        || delta.configs_changed.keys().any(|resource| is_for_groups(resource.kind))
         || delta.partitions_changed.iter().any(has_moved)
 }

@@ -75,6 +75,7 @@ pub(super) fn matched(
     matches: order::Matches,
     version: i64,
 ) {
+    let mut has_changed = false;
     for (pattern, topics) in matches {
         if group.own.patterns.get(&pattern).is_some_and(|known| *known.topics == topics) {
             continue;
@@ -87,10 +88,13 @@ pub(super) fn matched(
             continue;
         }
         group.write(ctx, record);
+        has_changed = true;
     }
     // Some may have been given up while they were looked for.
     forget_patterns(ctx, group);
-    if group.hash_of(ctx.image) != group.own.metadata_hash {
+    // The group as a whole may read what it did, where another member names the same topics.
+    let is_outdated = has_changed && !group.epochs.lacks_assignment();
+    if is_outdated || group.hash_of(ctx.image) != group.own.metadata_hash {
         raise_epoch(ctx, group);
     }
 }

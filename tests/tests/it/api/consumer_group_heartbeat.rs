@@ -1,12 +1,16 @@
 //! ConsumerGroupHeartbeat: members join, are led to their part and go (KIP-848).
 
 use protocol_codec::messages::consumer_group_heartbeat::{Request, TopicPartitions};
+use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::{ErrorCode, Uuid};
+use tests::barnabas::Node;
 use tests::client::Client;
-use tests::coordinator::eventually;
+use tests::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
 use tests::member::Member;
+use tests::topics::create_topic;
 
-use crate::against::{Session, wire};
+use super::create_acls::creation;
+use crate::against::{BY_ACLS, Session, wire};
 
 /// Has the members beat until each has so many partitions.
 pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &[usize]) {
@@ -56,6 +60,11 @@ fn what_no_group_takes() {
             Request { member_id: "".into(), ..of(1) },
         ] {
             let _ = session.ask(1, &request);
+        }
+        for pattern in ["(", "[z-a]", "(?=a)"] {
+            let answer =
+                session.client.call(1, &Member::matching("beat-bad", "m", pattern).request());
+            session.note(pattern, &answer.error_code);
         }
     });
 }
@@ -107,4 +116,49 @@ fn a_static_member_comes_back() {
         session.note("epochs", &[joined.member_epoch, back.member_epoch]);
         let _ = session.ask(1, &as_static(&old));
     });
+}
+
+/// Kafka looks again every ten minutes.
+#[test]
+fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
+    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let broker = node.start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let let_read = |client: &mut Client, user: &str| {
+        let creations = vec![AclCreation { principal: user.into(), ..creation("letters-new") }];
+        assert_eq!(client.call(3, &create_acls::Request { creations }).results[0].error_code, 0);
+    };
+    let _ = create_topic(client, "letters-old", 1, &[]);
+    let _ = create_topic(client, "other-letters-old", 8, &[]);
+    wait_for_coordinator(client, OF_GROUP, "g");
+    let mut member = Member::matching("g", "m", "letters-.*");
+    settle(client, &mut [&mut member], &[1]);
+    let _ = create_topic(client, "letters-new", 2, &[]);
+    settle(client, &mut [&mut member], &[3]);
+    // With its first entry the topic is no longer everybody's.
+    let_read(client, "User:alice");
+    settle(client, &mut [&mut member], &[1]);
+    let_read(client, "User:ANONYMOUS");
+    settle(client, &mut [&mut member], &[3]);
+    broker.stop();
+}
+
+/// Kafka has it wait until the session of its old self is over.
+#[test]
+fn a_static_member_whose_connection_is_gone_gives_way() {
+    let node = Node::new().with("group.consumer.session.timeout.ms", "600000");
+    let node = node.with("group.consumer.max.session.timeout.ms", "600000");
+    let broker = node.start();
+    let mut killed = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut killed, "t", 2, &[]);
+    wait_for_coordinator(&mut killed, OF_GROUP, "g");
+    let join = |client: &mut Client, id| {
+        let request =
+            Request { instance_id: Some("i".into()), ..Member::new("g", id, "t").request() };
+        eventually(|| client.call(1, &request).assignment).expect("it is let in")
+    };
+    let before = join(&mut killed, "old");
+    drop(killed);
+    assert_eq!(join(&mut Client::connect(&broker.bootstrap()), "new"), before);
+    broker.stop();
 }
