@@ -16,6 +16,9 @@ const CLIENTS_MAX: usize = 16_384;
 /// Of all clients' samples together.
 const BYTES_MAX: usize = 64 << 20;
 
+/// Of one client's: nobody takes the room of all others.
+const CLIENT_BYTES_MAX: usize = BYTES_MAX / 8;
+
 /// Who is not heard of for three intervals, and this at least, is gone.
 const FORGOTTEN_AFTER_MS_MIN: i64 = 60_000;
 
@@ -114,16 +117,18 @@ impl Instances {
     /// Keeps the metrics of a client that was admitted, if there is room for so many bytes.
     pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize) {
         let Some(instance) = self.by_id.get_mut(&client.instance_id) else { return };
-        let others = self.sample_bytes - instance.sample_bytes;
-        if others + bytes > BYTES_MAX {
+        // Whatever becomes of these, the earlier ones are not true any more.
+        self.sample_bytes -= instance.drop_samples();
+        let room = CLIENT_BYTES_MAX.min(BYTES_MAX - self.sample_bytes);
+        if bytes > room {
             tracing::warn!(
-                "the metrics of client {} are not kept: clients have pushed {BYTES_MAX} bytes already; \
+                "the metrics of client {} are not kept: they take {bytes} bytes, and there is room for {room}; \
                  ask for fewer with kafka-client-metrics.sh",
                 client.id
             );
             return;
         }
-        self.sample_bytes = others + bytes;
+        self.sample_bytes += bytes;
         (instance.samples, instance.sample_bytes) = (samples, bytes);
     }
 
@@ -159,8 +164,7 @@ impl Instances {
         });
         if subscription.metrics.is_empty() {
             // It pushes no others in their place: they would stand there for ever.
-            self.sample_bytes -= std::mem::take(&mut instance.sample_bytes);
-            instance.samples = Samples::default();
+            self.sample_bytes -= instance.drop_samples();
         }
         if instance.subscription_id != subscription.id && instance.stage != Stage::Terminated {
             instance.stage = Stage::New;
@@ -194,6 +198,12 @@ impl Instances {
 }
 
 impl Instance {
+    /// Returns how many bytes are free by that.
+    fn drop_samples(&mut self) -> usize {
+        self.samples = Samples::default();
+        std::mem::take(&mut self.sample_bytes)
+    }
+
     fn collect(&self, out: &mut Exposition) {
         let id = self.client.instance_id.to_string();
         for sample in self.samples.iter() {
