@@ -30,6 +30,9 @@ use crate::group::modern::progress::{Held, Progress};
 use crate::group::modern::protocol::Records;
 use crate::group::record::Record;
 
+/// Assignors whose members can do without the user data of an assignment, which librdkafka fills for them too.
+const STOCK_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
 /// A member of a classic group, as its new group knows it.
 struct Moved {
     id: StrBytes,
@@ -98,6 +101,7 @@ pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
     }
 }
 
+/// `None`: something would be lost that it needs.
 fn read_member(ctx: &Context<'_>, group: &ClassicGroup, member: &ClassicMember) -> Option<Moved> {
     let protocol = match &group.protocol {
         Some(protocol) if member.offers(protocol) => member.metadata(protocol),
@@ -110,6 +114,11 @@ fn read_member(ctx: &Context<'_>, group: &ClassicGroup, member: &ClassicMember) 
     } else {
         decode_with_version(member.assignment.clone()).ok()?.0
     };
+    // Kafka Streams has its tasks there.
+    let is_stock = group.protocol.as_deref().is_some_and(|name| STOCK_ASSIGNORS.contains(&name));
+    if !is_stock && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
+        return None;
+    }
     let has = assignment.assigned_partitions.iter().filter_map(|topic| {
         let id = ctx.image.topics.by_name(&topic.topic)?.id;
         Some((id, topic.partitions.iter().copied().collect()))
@@ -129,7 +138,9 @@ fn read_member(ctx: &Context<'_>, group: &ClassicGroup, member: &ClassicMember) 
         classic: Some(classic),
         ..Subscription::default()
     };
-    Some(Moved { id: member.id.clone(), said, has: has.collect() })
+    let record = Consumer::member_record(&group.id, &member.id, &said);
+    let fits = record.batch_size() <= ctx.config.record_bytes_max;
+    fits.then(|| Moved { id: member.id.clone(), said, has: has.collect() })
 }
 
 /// Whether nobody speaks the new protocol any more, so that the group is to go back.

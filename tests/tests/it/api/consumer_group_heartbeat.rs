@@ -10,6 +10,7 @@ use tests::member::Member;
 use tests::topics::create_topic;
 
 use super::create_acls::creation;
+use super::sync_group::consume_alone;
 use crate::against::{BY_ACLS, Session, wire};
 
 /// Has the members beat until each has so many partitions.
@@ -161,4 +162,17 @@ fn a_static_member_whose_connection_is_gone_gives_way() {
     drop(killed);
     assert_eq!(join(&mut Client::connect(&broker.bootstrap()), "new"), before);
     broker.stop();
+}
+
+/// As Kafka Streams with the classic protocol, which has its tasks in the user data.
+#[test]
+fn a_classic_group_goes_over_unless_its_assignor_says_more_than_partitions() {
+    wire(|session| {
+        let _ = known_topic(session, "beat-custom", 1);
+        for (group, user_data) in [("beat-plain", &b""[..]), ("beat-custom", b"tasks")] {
+            consume_alone(&mut session.client, group, "beat-custom", user_data);
+            let answer = session.client.call(1, &Member::new(group, "m", "beat-custom").request());
+            session.note(group, &answer.error_code);
+        }
+    });
 }

@@ -3,8 +3,13 @@
 use super::join_group::{join, request as join_request};
 use crate::against::{Session, wire};
 use bytes::Bytes;
+use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
+use protocol_codec::data::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, encode_with_version,
+};
 use protocol_codec::messages::join_group;
 use protocol_codec::messages::sync_group::{Request, SyncGroupRequestAssignment};
+use tests::client::Client;
 
 /// Syncs as the leader with one assignment for itself.
 pub(super) fn sync(
@@ -30,6 +35,27 @@ fn request(group: &str, joined: &join_group::Response) -> Request {
         assignments: vec![assignment],
         ..Default::default()
     }
+}
+
+/// A classic group of one consumer, which assigns partition 0 of the topic to itself, with this user data.
+pub(super) fn consume_alone(
+    client: &mut Client,
+    group: &str,
+    topic: &str,
+    user_data: &'static [u8],
+) {
+    let subscription =
+        ConsumerProtocolSubscription { topics: vec![topic.into()], ..Default::default() };
+    let mut joining = join_request(group, "", &["its-own"]);
+    joining.session_timeout_ms = 300_000;
+    joining.protocols[0].metadata = encode_with_version(&subscription, 0).expect("it is small");
+    let mut syncing = request(group, &client.call(3, &joining));
+    let assignment = ConsumerProtocolAssignment {
+        assigned_partitions: vec![TopicPartition { topic: topic.into(), partitions: vec![0] }],
+        user_data: Some(Bytes::from_static(user_data)),
+    };
+    syncing.assignments[0].assignment = encode_with_version(&assignment, 0).expect("it is small");
+    assert_eq!(client.call(3, &syncing).error_code, 0);
 }
 
 #[test]
