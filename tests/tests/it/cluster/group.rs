@@ -35,13 +35,13 @@ struct Member {
 }
 
 impl Member {
-    fn join(bootstrap: &str) -> Self {
+    fn join(bootstrap: &str, (key, value): (&str, &str)) -> Self {
         let assignments = Arc::new(AtomicUsize::new(0));
         let consumer: BaseConsumer<Assignments> = ClientConfig::new()
             .set("bootstrap.servers", bootstrap)
             .set("group.id", GROUP)
             .set("enable.auto.commit", "false")
-            .set("heartbeat.interval.ms", "200")
+            .set(key, value)
             .set("reconnect.backoff.max.ms", "200")
             .create_with_context(Assignments(assignments.clone()))
             .expect("the consumer's configuration is valid");
@@ -74,9 +74,19 @@ impl Member {
 
 #[test]
 fn members_keep_assignment_and_offsets_when_their_coordinator_is_killed() {
+    outlive_the_coordinator(("heartbeat.interval.ms", "200"));
+}
+
+#[test]
+fn so_do_members_whose_partitions_the_broker_assigns() {
+    outlive_the_coordinator(("group.protocol", "consumer"));
+}
+
+/// With two members that have this setting.
+fn outlive_the_coordinator(setting: (&str, &str)) {
     let mut cluster = Cluster::start(&[]);
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 4, &[]);
-    let members = [Member::join(&cluster.bootstrap()), Member::join(&cluster.bootstrap())];
+    let members = [setting; 2].map(|setting| Member::join(&cluster.bootstrap(), setting));
     wait_until("two partitions for each member", || {
         (members.each_ref().map(Member::turn) == [2, 2]).then_some(())
     });

@@ -288,6 +288,21 @@ impl World {
         }
     }
 
+    /// These send a heartbeat at the same time, and hear the answer.
+    fn beat_together(&mut self, members: std::ops::Range<usize>) {
+        members.for_each(|who| self.beat(who, None));
+        for (token, beat) in std::mem::take(&mut self.requests) {
+            self.handle(Event::ConsumerHeartbeat(token, Box::new(beat)));
+        }
+        while !self.orders.is_empty() {
+            self.step(&Step::Solve(0));
+        }
+        // The newest first: who takes a partition is not to rely on its last reader hearing sooner.
+        while !self.answers.is_empty() {
+            self.step(&Step::Answer(self.answers.len() - 1));
+        }
+    }
+
     fn assert_converged(&self) {
         let topic = self.image.topics.by_name("t").unwrap();
         let wanted: BTreeSet<i32> = (0..topic.partition_count()).collect();
@@ -301,6 +316,19 @@ impl World {
         assert_eq!(group.state().name(), "Stable");
         assert!(self.consumers.iter().all(|consumer| consumer.epoch == group.epochs.assignment));
     }
+}
+
+#[test]
+fn a_thousand_members_come_to_their_parts_though_each_round_has_another_coordinator() {
+    let mut world = World::new(1_000);
+    world.image = topics(&["t:1000".to_owned()]);
+    // The first ten get everything, and have to give nearly all of it up.
+    for members in [0..10, 0..10, 0..10, 0..10, 10..1_000, 0..10, 0..10, 0..1_000] {
+        world.restart();
+        world.beat_together(members);
+    }
+    world.assert_converged();
+    assert!(world.consumers.iter().all(|one| one.reads.values().flatten().count() == 1));
 }
 
 fn step() -> impl Strategy<Value = Step> {
