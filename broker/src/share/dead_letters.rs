@@ -21,7 +21,6 @@ use super::leader::ShareLeader;
 use super::partition::{GivenUp, Reason};
 use super::persister::PATIENCE;
 use crate::broker::Broker;
-use crate::config::share_group::ShareGroupConfig;
 use crate::links::ask_leader;
 
 /// The topic's own word that groups may write to it.
@@ -36,7 +35,18 @@ const TOGETHER: i64 = 100;
 /// One batch of the source, unpacked.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
-const PAUSE: Duration = Duration::from_millis(200);
+/// Before a letter is tried again: the first pause ...
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// ... which doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// What a letter has of its record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Content {
+    WithCopy,
+    /// The group wants no copies, or this one is more than the topic takes.
+    HeadersOnly,
+}
 
 /// Why there is no dead letter.
 #[derive(Debug, thiserror::Error)]
@@ -53,59 +63,74 @@ enum Lost {
     NotEnabled(String),
     #[error("it cannot be written: {0}")]
     Refused(ErrorCode),
+    #[error("the partition is led by another one, who writes it")]
+    Deposed,
 }
 
-/// Writes dead letters, trying again for a while. Afterwards the records are done with, whatever came of it.
+/// Writes dead letters. The records stay open for as long as their topic is away, and are done with when it has them
+/// or will never take them.
 pub async fn bury(broker: &Broker, leader: &ShareLeader, given_up: &GivenUp) {
-    let group = leader.group.load_full();
     let (mut first, mut together) = (given_up.first, TOGETHER);
+    let source = leader.partition.topic_partition();
     while first <= given_up.last {
         let last = given_up.last.min(first + together - 1);
         let part = GivenUp { first, last, ..*given_up };
-        let buried = bury_some(broker, leader, &group, &part).await;
-        let is_too_large = matches!(
-            buried,
-            Err(Lost::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
-        );
-        if is_too_large && first < last {
-            // Copies of large records: fewer at a time.
-            together = (last - first + 1) / 2;
-            continue;
+        let mut buried = bury_some(broker, leader, &part, Content::WithCopy).await;
+        if let Err(Lost::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) =
+            buried
+        {
+            if first < last {
+                together = (last - first + 1) / 2;
+                continue;
+            }
+            buried = bury_some(broker, leader, &part, Content::HeadersOnly).await;
         }
-        if buried.is_ok() {
-            let topic = &leader.partition.topic_partition().topic;
-            broker.shares().lost().buried(&leader.key.group, topic, last - first + 1);
-        }
-        if let Err(lost) = buried {
-            let last = if is_too_large { last } else { given_up.last };
-            tracing::error!(
-                group = %leader.key.group, partition = %leader.partition.topic_partition(),
-                first, last, "Records are given up without a dead letter: {lost}"
-            );
-            if !is_too_large {
-                return;
+        match buried {
+            Ok(()) => {
+                broker.shares().lost().buried(&leader.key.group, &source.topic, last - first + 1)
+            }
+            Err(Lost::Deposed) => return,
+            Err(lost) => {
+                tracing::error!(
+                    group = %leader.key.group, partition = %source, first, last = given_up.last,
+                    "Records are given up without a dead letter: {lost}"
+                );
+                break;
             }
         }
         first = last + 1;
     }
+    leader.buried(given_up);
 }
 
 async fn bury_some(
     broker: &Broker,
     leader: &ShareLeader,
-    group: &ShareGroupConfig,
     given_up: &GivenUp,
+    content: Content,
 ) -> Result<(), Lost> {
-    let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
-    let letters = letters(broker, leader, group, given_up);
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match write(broker, leader, topic, &letters).await {
-            Err(Lost::Refused(error)) if error.is_retriable() && Instant::now() < deadline => {}
-            done => return done,
+    let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
+    while leader.serves() {
+        // An operator may name another topic meanwhile, or none.
+        let group = leader.group.load_full();
+        let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
+        let content = if group.copies_dead_letters { content } else { Content::HeadersOnly };
+        let error =
+            match write(broker, leader, topic, &letters(broker, leader, given_up, content)).await {
+                Err(Lost::Refused(error)) if error.is_retriable() => error,
+                done => return done,
+            };
+        if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
+            tracing::warn!(
+                group = %leader.key.group, partition = %leader.partition.topic_partition(), first = given_up.first,
+                "Records wait for their dead letters: {topic} says {error}. `barnabas doctor` says why; \
+                 without the group's errors.deadletterqueue.topic.name they would get none"
+            );
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
     }
+    Err(Lost::Deposed)
 }
 
 async fn write(
@@ -186,14 +211,15 @@ async fn create(broker: &Broker, topic: &str) -> Result<(), Lost> {
 fn letters(
     broker: &Broker,
     leader: &ShareLeader,
-    group: &ShareGroupConfig,
     given_up: &GivenUp,
+    content: Content,
 ) -> bytes::Bytes {
     let source = leader.partition.topic_partition();
     let (partition, deliveries) = (source.partition.to_string(), given_up.deliveries.to_string());
     let message = match given_up.reason {
         Reason::Rejected => "A member of the share group has rejected the record.",
-        Reason::Exhausted | Reason::Earlier => "The record has reached the delivery count limit.",
+        Reason::Exhausted => "The record has reached the delivery count limit.",
+        Reason::Earlier => "The record was rejected, or has reached the delivery count limit.",
     };
     let now_ms = broker.clock().wall_ms();
     let mut letters = BatchBuilder::new();
@@ -216,7 +242,7 @@ fn letters(
             tracing::error!(%source, offset, "A record is too large for a dead letter");
         }
     };
-    if group.copies_dead_letters {
+    if content == Content::WithCopy {
         copy(leader, given_up, &mut add);
     } else {
         (given_up.first..=given_up.last).for_each(|offset| add(offset, None));

@@ -111,6 +111,11 @@ impl ShareLeader {
         matches!(*self.stage.lock(), Stage::Ended { is_told: true, .. }) || !self.leads()
     }
 
+    /// Whether what becomes of records is decided here.
+    pub fn serves(&self) -> bool {
+        matches!(*self.stage.lock(), Stage::Serving(_)) && self.leads()
+    }
+
     /// Whether this is still the leader epoch in which it began.
     fn leads(&self) -> bool {
         self.partition.is_leader() && self.partition.leadership().epoch == self.epoch

@@ -191,7 +191,6 @@ impl Shares {
                 let broker = Arc::clone(&broker);
                 tokio::spawn(async move {
                     dead_letters::bury(&broker, &leader, &lost).await;
-                    leader.buried(&lost);
                     broker.shares().see_to(&leader);
                 });
             }

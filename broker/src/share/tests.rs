@@ -1,7 +1,9 @@
 //! Members of a share group on the wire, on one node: sessions, locks that end with connections, and what the
 //! share coordinator keeps.
 
-use std::time::Instant;
+mod troubles;
+
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use controller::image::configs::ConfigResource;
@@ -30,17 +32,21 @@ fn connect(node: &TestNode) -> Client {
 
 /// A topic with one partition, from whose beginning the group reads.
 async fn topic(node: &TestNode, client: &Client) -> Uuid {
+    let topic_id = create(client, "t").await;
+    let begin = Question::Initialize { state_epoch: 1, start_offset: 0 };
+    persister::change(node.broker(), &key(topic_id), &begin).await.unwrap();
+    topic_id
+}
+
+async fn create(client: &Client, name: &str) -> Uuid {
     let topic = create_topics::CreatableTopic {
-        name: "t".into(),
+        name: name.into(),
         num_partitions: 1,
         replication_factor: 1,
         ..Default::default()
     };
     let create = create_topics::Request { topics: vec![topic], ..Default::default() };
-    let topic_id = client.call(7, &create).await.unwrap().topics[0].topic_id;
-    let begin = Question::Initialize { state_epoch: 1, start_offset: 0 };
-    persister::change(node.broker(), &key(topic_id), &begin).await.unwrap();
-    topic_id
+    client.call(7, &create).await.unwrap().topics[0].topic_id
 }
 
 fn key(topic_id: Uuid) -> ShareKey {
@@ -217,22 +223,38 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
     node.stop().await;
 }
 
-/// Sets a group's settings.
-async fn configure(client: &Client, settings: &[(&str, &str)]) {
+/// The group, as something that has settings.
+const GROUP: (i8, &str) = (32, "g");
+
+async fn configure(client: &Client, (resource_type, name): (i8, &str), settings: &[(&str, &str)]) {
     let configs = settings.iter().map(|(name, value)| incremental_alter_configs::AlterableConfig {
         name: (*name).into(),
         config_operation: 0,
         value: Some((*value).into()),
     });
     let resource = incremental_alter_configs::AlterConfigsResource {
-        resource_type: 32,
-        resource_name: "g".into(),
+        resource_type,
+        resource_name: name.into(),
         configs: configs.collect(),
     };
     let resources = vec![resource];
     let request = incremental_alter_configs::Request { resources, validate_only: false };
     let answer = client.call(1, &request).await.unwrap();
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+}
+
+/// Waits for the first batch of a dead-letter topic.
+async fn first_letters(node: &TestNode, topic: &str) -> Bytes {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let letters = node.broker().replicas().partition(topic, 0);
+        let letters = letters.and_then(|partition| partition.log().cloned());
+        if let Some(log) = letters.filter(|log| log.high_watermark() > 0) {
+            return log.read(0, 1, i64::MAX, true).unwrap().to_bytes().unwrap();
+        }
+        assert!(Instant::now() < deadline, "no dead letter comes");
+        tokio::task::yield_now().await;
+    }
 }
 
 async fn abort(client: &Client, producer_id: i64) {
@@ -262,6 +284,7 @@ async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
     let client = connect(&node);
     configure(
         &client,
+        GROUP,
         &[
             ("share.auto.offset.reset", "earliest"),
             ("share.isolation.level", "read_committed"),
@@ -284,15 +307,7 @@ async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
     assert_eq!(member.get(10, &said).await, [(5, 5, 2)]);
     assert_eq!(member.say(member.epoch, 5, 5, RELEASE).await, ErrorCode::None);
 
-    let letter = loop {
-        let letters = node.broker().replicas().partition("lost.letters", 0);
-        let letters = letters.and_then(|partition| partition.log().cloned());
-        match letters.filter(|log| log.high_watermark() > 0) {
-            Some(log) => break log.read(0, 1 << 10, i64::MAX, true).unwrap().to_bytes().unwrap(),
-            None => tokio::task::yield_now().await,
-        }
-    };
-    let batch = split_batches(letter).next().unwrap().unwrap();
+    let batch = split_batches(first_letters(&node, "lost.letters").await).next().unwrap().unwrap();
     let record = batch.view().records().unwrap().next().unwrap().unwrap();
     assert_eq!(record.value, Some(&b"4"[..]));
     let header = |name: &str| {

@@ -1,0 +1,37 @@
+//! Share groups on one node when something is in the way.
+
+use super::*;
+
+const REJECT: i8 = 3;
+
+/// A node with a topic, and a group with these settings that reads it.
+async fn start(settings: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
+    let node = TestNode::start(&["share.coordinator.state.topic.num.partitions=1"]).await;
+    let client = connect(&node);
+    configure(&client, GROUP, settings).await;
+    let topic_id = topic(&node, &client).await;
+    (node, client, topic_id)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it_is() {
+    let (node, client, topic_id) = start(&[
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ])
+    .await;
+    create(&client, "dlq.t").await;
+    let small = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "1000")];
+    configure(&client, (2, "dlq.t"), &small).await;
+    let mut large = BatchBuilder::new();
+    large.append(1_700_000_000_000, None, Some(&[0; 2_000]), &[]).unwrap();
+    append(&client, large, 0..0).await;
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(1, &[]).await, [(0, 0, 1)]);
+    assert_eq!(member.say(member.epoch, 0, 0, REJECT).await, ErrorCode::None);
+
+    let batch = split_batches(first_letters(&node, "dlq.t").await).next().unwrap().unwrap();
+    let letter = batch.view().records().unwrap().next().unwrap().unwrap();
+    assert_eq!((letter.value, letter.headers.count()), (None, 6));
+    node.stop().await;
+}
