@@ -191,6 +191,7 @@ impl ShareLeader {
             serving.partition.buried(given_up.first, given_up.last);
             Ok(())
         });
+        self.waiters.wake_all();
     }
 
     /// Whether nobody has any record, and all is written down.
@@ -254,7 +255,7 @@ impl ShareLeader {
             let leader_epoch = self.epoch;
             let write = Question::Write { state_epoch, leader_epoch, state };
             let written = persister::change(broker, &self.key, &write).await;
-            if self.written(written) {
+            if self.written(broker.clock().monotonic_ms(), written) {
                 self.waiters.wake_all();
             }
         }
@@ -303,13 +304,13 @@ impl ShareLeader {
     }
 
     /// Tells who has waited for a write. Returns whether there may be something for somebody now.
-    fn written(&self, written: Result<(), Refusal>) -> bool {
+    fn written(&self, now_ms: i64, written: Result<(), Refusal>) -> bool {
         let mut stage = self.stage.lock();
         let Stage::Serving(serving) = &mut *stage else { return true };
         // What comes after a pause is told when that is over.
-        let before = serving.partition.next_offset(i64::MAX);
+        let before = serving.partition.next_offset(now_ms);
         let number = serving.partition.written(written.is_ok());
-        let has_news = serving.partition.next_offset(i64::MAX) != before;
+        let has_news = serving.partition.next_offset(now_ms) != before;
         let told = written.as_ref().map_err(|refusal| for_clients(*refusal)).copied();
         let is_due = |(write, _): &mut (u64, _)| *write <= number;
         for (_, client) in serving.unsettled.extract_if(.., is_due) {

@@ -110,7 +110,8 @@ impl Member {
             group_id: Some("g".into()),
             member_id: Some(self.id.into()),
             share_session_epoch: self.epoch,
-            max_wait_ms: 10_000,
+            // Longer than the client waits: a fetch that nobody wakes fails.
+            max_wait_ms: 600_000,
             min_bytes: 1,
             max_bytes: 1 << 20,
             max_records,

@@ -35,3 +35,17 @@ async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it
     assert_eq!((letter.value, letter.headers.count()), (None, 6));
     node.stop().await;
 }
+
+const LONG_PAUSE: (&str, &str) = ("barnabas.share.retry.backoff.ms", "3600000");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_waits_for_room_gets_it_while_another_record_pauses() {
+    let (node, client, topic_id) =
+        start(&[LONG_PAUSE, ("share.partition.max.record.locks", "100")]).await;
+    produce(&client, 0..150).await;
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(100, &[]).await, [(0, 99, 1)]);
+    assert_eq!(member.say(member.epoch, 0, 0, RELEASE).await, ErrorCode::None);
+    assert_eq!(member.get(100, &[(1, 99, ACCEPT)]).await, [(100, 149, 1)]);
+    node.stop().await;
+}
