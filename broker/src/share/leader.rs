@@ -22,6 +22,7 @@ use super::partition::acknowledge::{Ack, AckError};
 use super::partition::expire::Farewell;
 use super::partition::{GivenUp, SharePartition};
 use super::persister;
+use super::runs::Run;
 use super::state::{KeptState, NO_OFFSET};
 use crate::broker::Broker;
 use crate::config::share_group::{OffsetReset, ShareGroupConfig};
@@ -39,6 +40,8 @@ pub struct ShareLeader {
     pub epoch: i32,
     pub group: ArcSwap<ShareGroupConfig>,
     stage: Mutex<Stage>,
+    /// While it does not serve: the records that pause, for when it or its successor here does.
+    pauses: Mutex<Vec<Run<i64>>>,
     waiters: Waiters,
     pace: Pace,
     turn: Turn,
@@ -70,9 +73,16 @@ struct Serving {
     unsettled: Vec<(u64, oneshot::Sender<Result<(), ErrorCode>>)>,
 }
 
-impl Serving {
+impl Stage {
     fn is_quiet(&self) -> bool {
-        !self.is_writing && !self.partition.has_news() && !self.partition.is_in_use()
+        match self {
+            Stage::Serving(serving) => {
+                let Serving { partition, is_writing, .. } = &**serving;
+                !is_writing && !partition.has_news() && !partition.is_in_use()
+            }
+            Stage::Ended { .. } => true,
+            Stage::New | Stage::Loading => false,
+        }
     }
 }
 
@@ -92,6 +102,7 @@ impl ShareLeader {
         partition: Arc<Partition>,
         epoch: i32,
         group: Arc<ShareGroupConfig>,
+        before: Option<&Self>,
     ) -> Self {
         Self {
             key,
@@ -99,6 +110,9 @@ impl ShareLeader {
             epoch,
             group: ArcSwap::new(group),
             stage: Mutex::new(Stage::New),
+            pauses: Mutex::new(
+                before.map(|before| before.pauses.lock().clone()).unwrap_or_default(),
+            ),
             waiters: Waiters::default(),
             pace: Pace::default(),
             turn: Turn::default(),
@@ -117,7 +131,7 @@ impl ShareLeader {
     }
 
     /// Whether this is still the leader epoch in which it began.
-    fn leads(&self) -> bool {
+    pub fn leads(&self) -> bool {
         self.partition.is_leader() && self.partition.leadership().epoch == self.epoch
     }
 
@@ -196,25 +210,21 @@ impl ShareLeader {
 
     /// Whether nobody has any record, and all is written down.
     pub fn is_quiet(&self) -> bool {
-        match &*self.stage.lock() {
-            Stage::Serving(serving) => serving.is_quiet(),
-            Stage::Ended { .. } => true,
-            Stage::New | Stage::Loading => false,
-        }
+        self.stage.lock().is_quiet()
     }
 
-    /// Ends it if that loses nothing.
-    pub fn retire(&self) -> bool {
+    /// Ends it if that loses nothing. Returns from when on it may be forgotten: once its last pause is over.
+    pub fn retire(&self, now_ms: i64) -> Option<i64> {
         let mut stage = self.stage.lock();
-        let loses_nothing = match &*stage {
-            Stage::Serving(serving) => serving.is_quiet(),
-            Stage::Ended { .. } => true,
-            Stage::New | Stage::Loading => false,
-        };
-        if loses_nothing {
-            *stage = Stage::Ended { error: ErrorCode::NotLeaderOrFollower, is_told: true };
+        if !stage.is_quiet() {
+            return None;
         }
-        loses_nothing
+        let mut pauses = self.pauses.lock();
+        if let Stage::Serving(serving) = &*stage {
+            *pauses = serving.partition.pauses(now_ms);
+        }
+        *stage = Stage::Ended { error: ErrorCode::NotLeaderOrFollower, is_told: true };
+        Some(pauses.iter().map(|pause| pause.value).max().unwrap_or(now_ms))
     }
 
     /// What there is to do now. To be asked after everything that is done to a partition.
@@ -275,6 +285,7 @@ impl ShareLeader {
         if is_new {
             partition.keep_start();
         }
+        partition.resume(&std::mem::take(&mut *self.pauses.lock()));
         Ok(Serving { partition, state_epoch, is_writing: false, unsettled: Vec::new() })
     }
 

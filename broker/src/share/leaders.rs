@@ -102,7 +102,9 @@ impl Shares {
         }
         let group = Arc::new(self.config.load().share_group(image, &key.group));
         let epoch = partition.leadership().epoch;
-        let leader = Arc::new(ShareLeader::new(key.clone(), Arc::clone(partition), epoch, group));
+        let before = leaders.get(&key).map(Arc::as_ref);
+        let leader =
+            Arc::new(ShareLeader::new(key.clone(), Arc::clone(partition), epoch, group, before));
         leaders.insert(key, Arc::clone(&leader));
         drop(leaders);
         self.see_to(&leader);
@@ -155,8 +157,14 @@ impl Shares {
         let mut leaders = self.leaders.lock();
         let is_its = |known: &Arc<ShareLeader>| Arc::ptr_eq(known, leader);
         let is_known = leaders.get(&leader.key).is_some_and(is_its);
-        if is_known && !self.sessions.has_group(&leader.key.group) && leader.retire() {
-            leaders.remove(&leader.key);
+        let now_ms = self.clock.monotonic_ms();
+        if !is_known || self.sessions.has_group(&leader.key.group) {
+            return;
+        }
+        match leader.retire(now_ms) {
+            Some(at_ms) if at_ms <= now_ms => _ = leaders.remove(&leader.key),
+            Some(at_ms) if self.arm(leader, at_ms) => self.wake.notify_one(),
+            Some(_) | None => {}
         }
     }
 
@@ -199,6 +207,7 @@ impl Shares {
                 leader.disarm();
                 leader.on_time(now_ms);
                 shares.see_to(&leader);
+                shares.retire(&leader);
             }
             let next = shares.timers.lock().next_deadline();
             let notified = shares.wake.notified();
@@ -228,7 +237,7 @@ impl Shares {
         if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
             let is_there =
                 |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();
-            self.leaders.lock().retain(|_, leader| is_there(leader) && !leader.has_ended());
+            self.leaders.lock().retain(|_, leader| is_there(leader) && leader.leads());
         }
         for gone in delta.topics_deleted.values() {
             self.lost.forget_topic(&gone.name);

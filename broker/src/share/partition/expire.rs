@@ -45,6 +45,31 @@ impl SharePartition {
         !its_own.is_empty()
     }
 
+    /// The rows that pause, and until when. Kafka's records have no place for that.
+    pub fn pauses(&self, now_ms: i64) -> Vec<Run<i64>> {
+        let pauses =
+            self.records.iter().filter_map(|Run { first, last, value }| match value.state {
+                State::Available { from_ms } if from_ms > now_ms => {
+                    Some(Run { first, last, value: from_ms })
+                }
+                _ => None,
+            });
+        pauses.collect()
+    }
+
+    /// Goes on with pauses from before it was loaded. A group that has been moved meanwhile has no such rows.
+    pub fn resume(&mut self, pauses: &[Run<i64>]) {
+        for &Run { first, last, value: from_ms } in pauses {
+            for run in
+                self.rows(first, last).into_iter().filter(|run| run.value.state == State::FREE)
+            {
+                let state = State::Available { from_ms };
+                self.records.set(run.first, run.last, Record { state, ..run.value });
+                self.wake_at(from_ms);
+            }
+        }
+    }
+
     /// Ends a lock. Nobody waits for that to be written down; if it is not, the record comes once more.
     fn free(&mut self, run: &Run<Record>) {
         let deliveries = run.value.deliveries;

@@ -49,3 +49,18 @@ async fn who_waits_for_room_gets_it_while_another_record_pauses() {
     assert_eq!(member.get(100, &[(1, 99, ACCEPT)]).await, [(100, 149, 1)]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_outlasts_the_last_member_but_not_a_new_beginning() {
+    let (node, client, topic_id) = start(&[LONG_PAUSE]).await;
+    produce(&client, 0..2).await;
+    for (id, offset) in [("a", 0), ("b", 1)] {
+        let mut member = Member::new(&node, id, topic_id);
+        assert_eq!(member.get(1, &[]).await, [(offset, offset, 1)]);
+        assert_eq!(member.say(-1, offset, offset, RELEASE).await, ErrorCode::None);
+    }
+    let begin = Question::Initialize { state_epoch: 2, start_offset: 0 };
+    persister::change(node.broker(), &key(topic_id), &begin).await.unwrap();
+    assert_eq!(Member::new(&node, "c", topic_id).get(2, &[]).await, [(0, 1, 1)]);
+    node.stop().await;
+}
