@@ -23,7 +23,7 @@ use crate::context::RequestContext;
 use crate::share::leader::{Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
 use crate::share::partition::expire::Farewell;
-use crate::share::session::{self, FINAL_EPOCH, Member, Place};
+use crate::share::session::{self, FINAL_EPOCH, INITIAL_EPOCH, Member, Place};
 
 /// From this version on, locks can be renewed, and a member says how strict its limit is.
 const STRICT_FROM: i16 = 2;
@@ -81,7 +81,11 @@ fn open(
         added: &added,
         forgotten: &forgotten,
         has_acks,
+        until_ms: broker.clock().monotonic_ms() + i64::from(request.max_wait_ms.max(0)),
     };
+    if epoch == INITIAL_EPOCH {
+        broker.shares().welcome(member);
+    }
     let places = broker.shares().sessions().fetch(member, &asked)?;
     connection.keep(|| Box::new(broker.shares().guard(connection.id)));
     Ok(places)

@@ -19,6 +19,10 @@ pub const FINAL_EPOCH: i32 = -1;
 /// Partitions of one session at most.
 const PARTITIONS_MAX: usize = 100_000;
 
+/// Who has not fetched for so long may be no member any more, although its connection stands. Less than the shortest
+/// session that Kafka allows by default, 45 s.
+const SILENCE_MS: i64 = 30_000;
+
 /// A partition, by the id of its topic and its number.
 pub type Place = (Uuid, i32);
 
@@ -36,7 +40,7 @@ impl Member {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Session {
     /// That of the next request.
     epoch: i32,
@@ -44,6 +48,8 @@ struct Session {
     partitions: Vec<Place>,
     /// Whose turn it is first.
     turn: usize,
+    /// Until when its last fetch may wait.
+    until_ms: i64,
 }
 
 /// All sessions of this broker.
@@ -62,6 +68,8 @@ pub struct Asked<'a> {
     pub added: &'a [Place],
     pub forgotten: &'a [Place],
     pub has_acks: bool,
+    /// Until when it may wait.
+    pub until_ms: i64,
 }
 
 impl ShareSessions {
@@ -96,14 +104,12 @@ impl ShareSessions {
                 if sessions.len() >= self.max {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
-                let connection = asked.connection;
-                let session = Session { epoch: 0, connection, partitions: Vec::new(), turn: 0 };
-                sessions.insert(member.clone(), session);
+                sessions.insert(member.clone(), Session::default());
             }
             _ => {}
         }
         let session = advance(&mut sessions, member, asked.epoch)?;
-        session.connection = asked.connection;
+        (session.connection, session.until_ms) = (asked.connection, asked.until_ms);
         if !asked.added.is_empty() {
             let mut known: HashSet<Place> = session.partitions.iter().copied().collect();
             for place in asked.added {
@@ -136,9 +142,13 @@ impl ShareSessions {
         }
     }
 
-    /// Whether a group has a member here.
-    pub fn has_group(&self, group: &StrBytes) -> bool {
-        self.sessions.lock().keys().any(|member| member.group == *group)
+    /// Whether a group has a member here that has not fallen silent.
+    pub fn has_group(&self, group: &StrBytes, now_ms: i64) -> bool {
+        let is_heard = |session: &Session| now_ms - session.until_ms < SILENCE_MS;
+        self.sessions
+            .lock()
+            .iter()
+            .any(|(member, session)| member.group == *group && is_heard(session))
     }
 
     /// Ends a session, if there is one.
@@ -172,7 +182,7 @@ mod tests {
     use super::*;
 
     fn asked(epoch: i32, added: &[Place]) -> Asked<'_> {
-        Asked { epoch, connection: 1, added, forgotten: &[], has_acks: false }
+        Asked { epoch, connection: 1, added, forgotten: &[], has_acks: false, until_ms: 0 }
     }
 
     #[test]
@@ -197,6 +207,8 @@ mod tests {
         let other = Member { group: "g".into(), id: "n".into() };
         let full = sessions.fetch(&other, &asked(0, &places));
         assert_eq!(full, Err(ErrorCode::ShareSessionLimitReached));
+        assert!(sessions.has_group(&member.group, SILENCE_MS - 1));
+        assert!(!sessions.has_group(&member.group, SILENCE_MS));
         assert_eq!(sessions.end_all(2), []);
         assert_eq!(sessions.end_all(1), [member]);
     }
