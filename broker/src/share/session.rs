@@ -19,6 +19,9 @@ pub const FINAL_EPOCH: i32 = -1;
 /// Partitions of one session at most.
 const PARTITIONS_MAX: usize = 100_000;
 
+/// Of all sessions together, 20 bytes each. Nobody looks whether they exist: they may be newer than this broker knows.
+const ALL_PARTITIONS_MAX: usize = 4_000_000;
+
 /// Who has not fetched for so long may be no member any more, although its connection stands. Less than the shortest
 /// session that Kafka allows by default, 45 s.
 const SILENCE_MS: i64 = 30_000;
@@ -110,6 +113,7 @@ impl ShareSessions {
         }
         let session = advance(&mut sessions, member, asked.epoch)?;
         (session.connection, session.until_ms) = (asked.connection, asked.until_ms);
+        let before = session.partitions.len();
         if !asked.added.is_empty() {
             let mut known: HashSet<Place> = session.partitions.iter().copied().collect();
             for place in asked.added {
@@ -121,11 +125,17 @@ impl ShareSessions {
         if !asked.forgotten.is_empty() {
             let forgotten: HashSet<&Place> = asked.forgotten.iter().collect();
             session.partitions.retain(|place| !forgotten.contains(place));
+            session.partitions.shrink_to_fit();
         }
         session.turn += 1;
         let mut partitions = session.partitions.clone();
         let turn = session.turn % partitions.len().max(1);
         partitions.rotate_left(turn);
+        let all = || sessions.values().map(|session| session.partitions.len()).sum::<usize>();
+        if partitions.len() > before && all() > ALL_PARTITIONS_MAX {
+            sessions.remove(member);
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
         Ok(partitions)
     }
 
@@ -183,6 +193,18 @@ mod tests {
 
     fn asked(epoch: i32, added: &[Place]) -> Asked<'_> {
         Asked { epoch, connection: 1, added, forgotten: &[], has_acks: false, until_ms: 0 }
+    }
+
+    #[test]
+    fn all_sessions_together_have_so_many_partitions() {
+        let sessions = ShareSessions::new(2_000);
+        let places: Vec<Place> = (0..100_000).map(|index| (Uuid::ONE, index)).collect();
+        let open = |number: i32| {
+            let member = Member { group: "g".into(), id: number.to_string().into() };
+            sessions.fetch(&member, &asked(0, &places)).err()
+        };
+        assert_eq!((0..50).find_map(open), Some(ErrorCode::ShareSessionLimitReached));
+        assert_eq!(sessions.len(), 40);
     }
 
     #[test]
