@@ -214,6 +214,7 @@ fn look(
         batch_size: request.batch_size.max(1).into(),
         is_strict: lookup.context.api_version >= STRICT_FROM
             && request.share_acquire_mode == RECORD_LIMIT,
+        has_others: false,
     };
     for place in places {
         if bytes_left == 0 || asked.records_max <= 0 {
@@ -232,6 +233,10 @@ fn look(
         };
         bytes_left = bytes_left.saturating_sub(found.records.len());
         asked.records_max -= found.acquired.iter().map(|one| one.last - one.first + 1).sum::<i64>();
+        asked.has_others |= !found.acquired.is_empty();
+        if found.goes_alone {
+            asked.records_max = 0;
+        }
         told.insert(*place, Told { error, found, acknowledged: None });
     }
     told

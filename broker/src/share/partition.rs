@@ -41,6 +41,13 @@ pub struct Settings {
     pub has_dead_letters: bool,
 }
 
+impl Settings {
+    /// Whether a record has an answer to itself at this delivery.
+    pub fn goes_alone(&self, delivery: i16) -> bool {
+        self.deliveries_max > 2 && delivery >= self.deliveries_max
+    }
+}
+
 /// A row of records that go the same way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Record {

@@ -33,6 +33,8 @@ pub struct Wanted<'a> {
 pub struct Found {
     pub records: Bytes,
     pub acquired: Vec<Acquired>,
+    /// It is one record that has its last chance: no other partition adds any.
+    pub goes_alone: bool,
 }
 
 /// How large the records of a partition are: so that not much more is read than a member takes.
@@ -123,7 +125,11 @@ impl ShareLeader {
             let acquired = self.serving(acquire)?;
             if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
                 let records = cut(&bytes, &batches, &places, first.first, last.last);
-                return Ok(Found { records, acquired });
+                let goes_alone = self.group.load().partition.goes_alone(first.deliveries);
+                return Ok(Found { records, acquired, goes_alone });
+            }
+            if wanted.asked.has_others {
+                break;
             }
         }
         // There may be more behind this: whoever has registered goes on.

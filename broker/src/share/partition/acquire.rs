@@ -20,6 +20,8 @@ pub struct Asked {
     pub batch_size: i64,
     /// Never more than `records_max`, where else the batch of the log is completed.
     pub is_strict: bool,
+    /// Its answer has records of other partitions.
+    pub has_others: bool,
 }
 
 /// A batch of the log that was read.
@@ -150,13 +152,13 @@ impl SharePartition {
     /// How far a row goes to the member. A record that gets its last chance goes alone: whatever it does to
     /// its consumer, it does to no other.
     fn last_to_hand_out(&self, handing: &mut Handing<'_>, run: &Run<Record>) -> Option<i64> {
-        let (asked, deliveries_max) = (handing.asked, self.settings.deliveries_max);
+        let asked = handing.asked;
         if handing.is_full {
             return None;
         }
-        if deliveries_max > 2 && run.value.deliveries + 1 >= deliveries_max {
+        if self.settings.goes_alone(run.value.deliveries.saturating_add(1)) {
             handing.is_full = true;
-            return (handing.count == 0).then_some(run.first);
+            return (handing.count == 0 && !asked.has_others).then_some(run.first);
         }
         let left = asked.records_max - handing.count;
         match asked.is_strict {

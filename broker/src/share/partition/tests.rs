@@ -21,7 +21,13 @@ pub(super) const SETTINGS: Settings = Settings {
 };
 
 pub(super) fn asked(member: &str, records_max: i64) -> Asked {
-    Asked { member: member.into(), records_max, batch_size: 100, is_strict: true }
+    Asked {
+        member: member.into(),
+        records_max,
+        batch_size: 100,
+        is_strict: true,
+        has_others: false,
+    }
 }
 
 pub(super) fn records(first: i64, last: i64) -> LogBatch {
@@ -111,6 +117,8 @@ fn what_fails_too_often_is_given_up_and_gets_its_last_chance_alone() {
     let read = [records(0, 9)];
     assert_eq!(partition.acquire(1_000, &asked("a", 10), 0, &read).len(), 1);
     partition.on_time(2_000);
+    let busy = Asked { has_others: true, ..asked("a", 10) };
+    assert_eq!(partition.acquire(2_000, &busy, 0, &read), []);
     let alone = partition.acquire(2_000, &asked("a", 10), 0, &read);
     assert_eq!(rows(&alone), [(0, 0, 3)]);
     let next = partition.acquire(2_000, &asked("b", 10), 1, &read);
