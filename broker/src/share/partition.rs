@@ -132,6 +132,12 @@ pub struct SharePartition {
 /// No deadline.
 const NEVER: i64 = i64::MAX;
 
+impl Record {
+    /// Accepted, or no record at all. These are all alike, so that behind a slow record they are one row, here and in
+    /// what the coordinator writes with each acknowledgement.
+    const DONE: Record = Record { deliveries: 1, state: State::Acknowledged };
+}
+
 impl State {
     const FREE: State = State::Available { from_ms: i64::MIN };
 

@@ -123,7 +123,10 @@ impl SharePartition {
                 Verdict::Available { from_ms } if from_ms != i64::MIN => self.wake_at(from_ms),
                 Verdict::Available { .. } | Verdict::Acknowledged | Verdict::Gap => {}
             }
-            let record = Record { deliveries: run.value.deliveries, state: verdict.into() };
+            let record = match verdict {
+                Verdict::Acknowledged => Record::DONE,
+                _ => Record { deliveries: run.value.deliveries, state: verdict.into() },
+            };
             self.records.set(run.first, run.last, record);
         }
     }

@@ -114,15 +114,16 @@ impl SharePartition {
 
     /// There is nothing between these offsets.
     fn skip(&mut self, first: i64, last: i64) {
-        let (first, skipped) = (first.max(self.start), State::Archived);
+        let first = first.max(self.start);
         for run in self.rows(first, last) {
             if let State::Available { .. } = run.value.state {
-                let record = Record { deliveries: run.value.deliveries, state: skipped.clone() };
-                self.records.set(run.first, run.last, record);
+                self.records.set(run.first, run.last, Record::DONE);
+                self.notes.add(run.first, run.last);
             }
         }
         if first <= self.end && self.end <= last {
-            self.records.set(self.end, last, Record { deliveries: 0, state: skipped });
+            self.records.set(self.end, last, Record::DONE);
+            self.notes.add(self.end, last);
             self.end = last + 1;
         }
     }

@@ -140,7 +140,7 @@ fn kept(run: &Run<&Record>) -> StateBatch {
         }
         State::Acquired(_) => (RecordState::Available, deliveries.saturating_sub(1)),
         State::Acknowledged | State::Settling(_, Verdict::Acknowledged, _) => {
-            (RecordState::Acknowledged, deliveries)
+            (RecordState::Acknowledged, Record::DONE.deliveries)
         }
         State::Archiving | State::Settling(_, Verdict::GivenUp { is_kept: true, .. }, _) => {
             (RecordState::Archiving, deliveries)

@@ -181,6 +181,17 @@ fn offsets_without_records_are_given_to_nobody() {
 }
 
 #[test]
+fn transactions_behind_a_slow_record_are_one_row() {
+    let (mut partition, mut kept) = (with_ten(SETTINGS), KeptState::default());
+    for at in (10..100).step_by(2) {
+        partition.acquire(0, &asked("b", 10), at, &[records(at, at), markers(at + 1, at + 1)]);
+        partition.acknowledge(0, "b", &ack(at, at, AckType::Accept)).unwrap();
+        kept = merged(&kept, &write(&mut partition));
+    }
+    assert_eq!((partition.records.count(), kept.batches.len()), (2, 1));
+}
+
+#[test]
 fn no_more_records_are_open_than_the_group_allows() {
     let mut partition = SharePartition::new(SETTINGS, &KeptState::default());
     let read = [records(0, 99)];
