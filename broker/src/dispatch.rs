@@ -464,6 +464,7 @@ fn end(
         client_id: context.client_id.as_deref().unwrap_or_default(),
         api: context.api_key,
         request_bytes,
+        acquired_bytes: answer.acquired_bytes(),
         is_answered: answer.is_told(),
         is_between_brokers: asker == Asker::Broker,
     });

@@ -70,6 +70,8 @@ pub struct Usage<'a> {
     pub api: ApiKey,
     /// Bytes of the request's frame.
     pub request_bytes: usize,
+    /// Bytes of the records that a share consumer has got. They are its own by now, so it pays afterwards.
+    pub acquired_bytes: usize,
     /// False for a produce with acks=0.
     pub is_answered: bool,
     /// What brokers ask each other never waits: clients would wait for it.

@@ -32,6 +32,7 @@ pub mod numbers;
 pub mod ports;
 pub mod process;
 pub mod secured;
+pub mod share_member;
 pub mod tool;
 pub mod topics;
 pub mod transactions;

@@ -57,6 +57,11 @@ pub trait Answer {
         true
     }
 
+    /// See [`crate::quota::Usage::acquired_bytes`].
+    fn acquired_bytes(&self) -> usize {
+        0
+    }
+
     /// Whether it is for another broker, which is never throttled.
     fn is_for_broker(&self) -> bool {
         false

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::share_partition::{AckBatch, Lookup, ack_batches, member, settled};
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::dispatch::{Answer, Fault, Reply};
 use crate::share::leader::{Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
 use crate::share::partition::expire::Farewell;
@@ -40,7 +41,25 @@ struct Told {
     acknowledged: Option<ErrorCode>,
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+/// A response, and how many bytes of records it has.
+#[derive(Debug)]
+pub struct Fetched(Response, usize);
+
+impl Answer for Fetched {
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        Some(&mut self.0.throttle_time_ms)
+    }
+
+    fn acquired_bytes(&self) -> usize {
+        self.1
+    }
+
+    fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
+        self.0.encode(context)
+    }
+}
+
+pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Fetched {
     // A fetch that waits keeps nothing of its frame.
     let (group, id) = (request.group_id.take(), request.member_id.take());
     let opened = member(broker, context, group.as_ref(), id.as_ref())
@@ -48,11 +67,10 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     drop((group, id));
     match opened {
         Ok((places, member)) => serve(broker, context, &request, &member, places).await,
-        Err(error) => Response {
-            error_code: error.into(),
-            error_message: Some(error.name().into()),
-            ..Default::default()
-        },
+        Err(error) => {
+            let error_message = Some(error.name().into());
+            Fetched(Response { error_code: error.into(), error_message, ..Default::default() }, 0)
+        }
     }
 }
 
@@ -97,7 +115,7 @@ async fn serve(
     request: &Request,
     member: &Member,
     places: Vec<Place>,
-) -> Response {
+) -> Fetched {
     let mut lookup = Lookup::new(broker, context);
     let said = take_down(&mut lookup, request, member);
     let mut told: BTreeMap<Place, Told> = BTreeMap::new();
@@ -111,7 +129,8 @@ async fn serve(
         broker.shares().sessions().end(member);
         broker.shares().release(member, Farewell::Closed);
     }
-    respond(&lookup, member, told)
+    let bytes = told.values().map(|told| told.found.records.len()).sum();
+    Fetched(respond(&lookup, member, told), bytes)
 }
 
 type Said = Vec<(Place, Result<Option<Settled>, ErrorCode>)>;
@@ -206,7 +225,12 @@ fn look(
     places: &[Place],
 ) -> BTreeMap<Place, Told> {
     let mut told = BTreeMap::new();
-    let configured = lookup.broker.config().fetch.fetch_max_bytes;
+    let RequestContext { connection, client_id, .. } = lookup.context;
+    let quota = lookup
+        .broker
+        .client_quotas()
+        .fetch_bytes_max(connection, client_id.as_deref().unwrap_or_default());
+    let configured = lookup.broker.config().fetch.fetch_max_bytes.min(quota.max(1));
     let mut bytes_left = usize::try_from(request.max_bytes).unwrap_or(0).min(configured);
     let mut asked = Asked {
         member: (&*member.id).into(),
@@ -224,6 +248,15 @@ fn look(
             let now_ms = lookup.broker.clock().monotonic_ms();
             let found = leader.fetch(now_ms, &Wanted { asked: &asked, max_bytes: bytes_left });
             lookup.broker.shares().see_to(&leader);
+            if let Ok(Found { records, .. }) = &found
+                && !records.is_empty()
+            {
+                lookup
+                    .broker
+                    .metrics()
+                    .topics
+                    .fetched(leader.partition.counters(), records.len() as u64);
+            }
             found
         });
         let (error, found) = match found {

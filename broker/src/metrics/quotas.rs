@@ -84,6 +84,7 @@ mod tests {
             client_id: "writer",
             api: ApiKey::Produce,
             request_bytes: 5000,
+            acquired_bytes: 0,
             is_answered: true,
             is_between_brokers: false,
         };

@@ -113,6 +113,9 @@ impl ClientQuotas {
             QuotaKey::ProducerByteRate if usage.api == ApiKey::Produce => {
                 Some(usage.request_bytes as f64)
             }
+            QuotaKey::ConsumerByteRate if usage.api == ApiKey::ShareFetch => {
+                Some(usage.acquired_bytes as f64)
+            }
             // As in Kafka, a producer that wants no answer pays by its bytes alone.
             QuotaKey::RequestPercentage if usage.is_answered => {
                 Some(cpu_time.as_secs_f64() * PERCENT)

@@ -59,6 +59,7 @@ fn produce<'a>(connection: &'a ConnectionInfo, client_id: &'a str, bytes: usize)
         client_id,
         api: ApiKey::Produce,
         request_bytes: bytes,
+        acquired_bytes: 0,
         is_answered: true,
         is_between_brokers: false,
     }

@@ -12,6 +12,7 @@ use protocol_codec::wire::Records;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::environment::{kafka_libs, rounds, workspace};
+use tests::share_member::{Acknowledge, ShareMember, begin_at_start};
 use tests::tool::run;
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
@@ -127,6 +128,22 @@ fn fetch_of(topic: &str, fetch_offset: i64) -> fetch::Request {
     let partitions = vec![partition];
     let topic = fetch::FetchTopic { topic: topic.into(), partitions, ..Default::default() };
     fetch::Request { topics: vec![topic], max_bytes: 1 << 20, ..Default::default() }
+}
+
+#[test]
+fn a_share_consumer_pays_for_its_records() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    create_topic(&mut client, "t", 1, &[]);
+    let _ = client
+        .call(9, &produce_request(BatchBuilder::new(), ("t", &[0]), &[(0, vec![b'x'; 40_000])]));
+    limit(&mut client, "sharing", &[("consumer_byte_rate", 1000.0)]);
+    begin_at_start(&mut client, "t");
+    let limited = Client::connect(&broker.bootstrap()).named("sharing");
+    let got = ShareMember::join(&mut client, limited, "t", 0).get(Acknowledge::Accept);
+    assert!(got.throttle_time_ms > 0);
+    broker.stop();
 }
 
 /// A new connection is no way round, with a session or without.

@@ -1,0 +1,120 @@
+//! A member of a share group as a client plays it (KIP-932), at a broker that leads all partitions of its topic.
+
+use protocol_codec::Uuid;
+use protocol_codec::messages::share_fetch::{
+    AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
+};
+use protocol_codec::messages::share_group_heartbeat;
+
+use crate::client::Client;
+use crate::configs::{self, GROUP};
+use crate::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
+
+/// What a member says of records, with Kafka's numbers.
+#[derive(Debug, Clone, Copy)]
+pub enum Acknowledge {
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+}
+
+/// As Java's `max.poll.records` has it.
+const RECORDS_MAX: i32 = 500;
+
+/// Its connection, and its next fetch.
+#[derive(Debug)]
+pub struct ShareMember {
+    client: Client,
+    request: Request,
+}
+
+/// Has a group, which is yet to get members, read its topics from their start.
+pub fn begin_at_start(client: &mut Client, group: &str) {
+    configs::set(client, (GROUP, group), &[("share.auto.offset.reset", "earliest")]);
+    wait_for_coordinator(client, OF_GROUP, group);
+}
+
+impl ShareMember {
+    /// Joins the group that has the name of the topic, at its coordinator, and fetches by `client` what it is given
+    /// first. It sends no more heartbeats.
+    ///
+    /// # Panics
+    /// When it never gets partitions.
+    #[must_use]
+    pub fn join(coordinator: &mut Client, client: Client, topic: &str, number: u8) -> Self {
+        let id = Uuid::from_bytes([number + 1; 16]).to_string();
+        let mut beat = share_group_heartbeat::Request {
+            group_id: topic.into(),
+            member_id: id.as_str().into(),
+            subscribed_topic_names: Some(vec![topic.into()]),
+            ..Default::default()
+        };
+        let given = eventually(|| {
+            let answer = coordinator.call(1, &beat);
+            beat.member_epoch = answer.member_epoch;
+            answer.assignment?.topic_partitions.pop()
+        });
+        let given = given.expect("the member gets partitions");
+        let partition = |index| FetchPartition { partition_index: index, ..Default::default() };
+        let partitions = given.partitions.into_iter().map(partition).collect();
+        let request = Request {
+            group_id: Some(topic.into()),
+            member_id: Some(id.into()),
+            max_wait_ms: 500,
+            min_bytes: 1,
+            // Java's `fetch.max.bytes`.
+            max_bytes: 50 << 20,
+            max_records: RECORDS_MAX,
+            batch_size: RECORDS_MAX,
+            topics: vec![FetchTopic { topic_id: given.topic_id, partitions }],
+            ..Default::default()
+        };
+        Self { client, request }
+    }
+
+    /// One fetch. The next one says this of all that it got.
+    ///
+    /// # Panics
+    /// When something is refused.
+    pub fn fetch(&mut self, then: Acknowledge) -> Response {
+        let answer = self.client.call(2, &self.request);
+        assert_eq!(answer.error_code, 0, "ShareFetch: {:?}", answer.error_message);
+        self.request.share_session_epoch += 1;
+        let topics = answer.responses.iter().map(|topic| FetchTopic {
+            topic_id: topic.topic_id,
+            partitions: topic.partitions.iter().map(|got| acknowledge(got, then)).collect(),
+        });
+        self.request.topics = topics.collect();
+        answer
+    }
+
+    /// Fetches until it gets records.
+    ///
+    /// # Panics
+    /// When none come.
+    pub fn get(&mut self, then: Acknowledge) -> Response {
+        let got = eventually(|| Some(self.fetch(then)).filter(|answer| acquired(answer) > 0));
+        got.expect("the member gets records")
+    }
+}
+
+/// How many records an answer gives to its member.
+#[must_use]
+pub fn acquired(answer: &Response) -> u64 {
+    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let rows = partitions.flat_map(|partition| &partition.acquired_records);
+    rows.map(|row| (row.last_offset - row.first_offset + 1).unsigned_abs()).sum()
+}
+
+fn acknowledge(got: &PartitionData, kind: Acknowledge) -> FetchPartition {
+    assert_eq!((got.error_code, got.acknowledge_error_code), (0, 0), "{:?}", got.error_message);
+    let batches = got.acquired_records.iter().map(|one| AcknowledgementBatch {
+        first_offset: one.first_offset,
+        last_offset: one.last_offset,
+        acknowledge_types: vec![kind as i8],
+    });
+    FetchPartition {
+        partition_index: got.partition_index,
+        acknowledgement_batches: batches.collect(),
+    }
+}
