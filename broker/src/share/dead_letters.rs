@@ -110,7 +110,7 @@ async fn bury_some(
     content: Content,
 ) -> Result<(), Lost> {
     let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
-    while leader.serves() {
+    while leader.serves() && broker.image().topics.by_id(&leader.key.topic_id).is_some() {
         // An operator may name another topic meanwhile, or none.
         let group = leader.group.load_full();
         let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;

@@ -6,10 +6,13 @@ use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
+use tests::configs::{self, GROUP, TOPIC};
 use tests::environment::{kafka_tools, rounds};
 use tests::java::java;
 use tests::process::{PATIENCE, Process};
-use tests::tool::{output_of, run_each};
+use tests::share_member::{Acknowledge, ShareMember, begin_at_start};
+use tests::tool::{kcat, output_of, run_each};
+use tests::topics::create_topic_on;
 
 #[test]
 fn records_go_through_hands_as_in_kafka() {
@@ -57,6 +60,40 @@ fn every_record_is_accepted_once_or_a_dead_letter_whoever_dies() {
     let outcome = racing.wait_for_line("lost ");
     assert_eq!(outcome, "lost 0, twice 0", "{}", racing.output());
     drop(hanging);
+}
+
+#[test]
+fn a_dead_letter_waits_for_its_topic_however_long_that_is_away() {
+    let mut cluster = Cluster::start(&[]);
+    let first = cluster.bootstrap_of(1);
+    let mut client = Client::connect(&first);
+    create_topic_on(&mut client, "jobs", &[1]);
+    create_topic_on(&mut client, "dlq.jobs", &[3]);
+    let alone = ("min.insync.replicas", "1");
+    configs::set(&mut client, (TOPIC, "jobs"), &[alone]);
+    configs::set(
+        &mut client,
+        (TOPIC, "dlq.jobs"),
+        &[alone, ("errors.deadletterqueue.group.enable", "true")],
+    );
+    let letters = [
+        ("errors.deadletterqueue.topic.name", "dlq.jobs"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    configs::set(&mut client, (GROUP, "jobs"), &letters);
+    begin_at_start(&mut client, "jobs");
+    let _ = kcat(&first, "-P -t jobs", "poison\n");
+    let mut coordinator = Client::connect(&cluster.bootstrap_of(cluster.coordinator("jobs", -1)));
+    let mut member = ShareMember::join(&mut coordinator, client, "jobs", 0);
+    cluster.wait_until_whole();
+
+    cluster.stop(3);
+    let _ = member.get(Acknowledge::Reject);
+    let _ = member.fetch(Acknowledge::Accept);
+    let _ = cluster.broker(1).process().wait_for_line("Records wait for their dead letters");
+    cluster.start_all();
+    cluster.wait_until_whole();
+    assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");
 }
 
 /// Has a member of the group take records of a partition, and say nothing of them.

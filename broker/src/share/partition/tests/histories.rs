@@ -1,16 +1,16 @@
 //! Members that do anything at any time, judged by what they were told: no record is with two of them, none that
-//! was accepted comes again, and in the end all are done with.
+//! was accepted comes again, and in the end each was accepted or given up, and has its dead letter where there are any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::acknowledge::{Ack, AckType};
 use super::super::expire::Farewell;
-use super::super::{Settings, SharePartition};
+use super::super::{GivenUp, Settings, SharePartition};
 use super::{SETTINGS, asked, merged, records};
 use crate::share::state::KeptState;
 
 const RECORDS: i64 = 120;
-const MEMBERS: [&str; 4] = ["a", "b", "c", "d"];
+const MEMBERS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
 
 struct World {
     draw: u64,
@@ -26,6 +26,10 @@ struct World {
     accepting: Vec<(u64, i64)>,
     accepted: BTreeSet<i64>,
     given_up: BTreeSet<i64>,
+    /// Dead letters that are on their way.
+    burying: Vec<GivenUp>,
+    /// What a member has ever called accepted, and what has its dead letter.
+    accounted: BTreeSet<i64>,
     settings: Settings,
 }
 
@@ -42,6 +46,8 @@ impl World {
             accepting: Vec::new(),
             accepted: BTreeSet::new(),
             given_up: BTreeSet::new(),
+            burying: Vec::new(),
+            accounted: BTreeSet::new(),
             settings,
         }
     }
@@ -61,9 +67,20 @@ impl World {
             9 => self.pass(),
             10 => self.leave(),
             _ if self.draw(8) == 0 => self.load(),
-            _ => {}
+            _ => self.bury(),
         }
+        self.note_given_up();
+    }
+
+    fn bury(&mut self) {
+        let Some(GivenUp { first, last, .. }) = self.burying.pop() else { return };
+        self.accounted.extend(first..=last);
+        self.partition.buried(first, last);
+    }
+
+    fn note_given_up(&mut self) {
         for lost in self.partition.take_given_up() {
+            self.burying.extend(lost.is_kept.then_some(lost));
             for offset in lost.first..=lost.last {
                 assert!(!self.accepted.contains(&offset), "{offset} was accepted and is given up");
                 self.given_up.insert(offset);
@@ -74,7 +91,7 @@ impl World {
     fn fetch(&mut self) {
         let next = self.partition.next_offset(self.now_ms);
         let Some(from) = next.filter(|from| *from < RECORDS) else { return };
-        let member = self.draw(4) as usize;
+        let member = self.draw(MEMBERS.len() as u64) as usize;
         let batch = |at| records(at * 8, at * 8 + 7);
         let read: Vec<_> = (from / 8..RECORDS / 8).take(3).map(batch).collect();
         let mut asked = asked(MEMBERS[member], 1 + self.draw(12) as i64);
@@ -101,13 +118,18 @@ impl World {
         let many = self.draw(6) as i64;
         let is_its = |offset: &i64| self.locks.get(offset).is_some_and(|lock| lock.0 == member);
         let last = (first..=first + many).take_while(is_its).last().unwrap_or(first);
-        let kinds = [AckType::Accept, AckType::Accept, AckType::Release, AckType::Reject];
-        let kind = kinds[self.draw(4) as usize];
+        let kinds =
+            [AckType::Accept, AckType::Accept, AckType::Release, AckType::Reject, AckType::Renew];
+        let kind = kinds[self.draw(5) as usize];
         let acks = [Ack { first, last, kind }];
         let write = self.partition.acknowledge(self.now_ms, MEMBERS[member], &acks).unwrap();
         for offset in first..=last {
             self.locks.remove(&offset);
+            if kind == AckType::Renew {
+                self.locks.insert(offset, (member, self.now_ms + self.settings.lock_ms));
+            }
             if kind == AckType::Accept {
+                self.accounted.insert(offset);
                 self.accepting.push((write.unwrap(), offset));
             }
         }
@@ -145,7 +167,7 @@ impl World {
     }
 
     fn leave(&mut self) {
-        let member = self.draw(4) as usize;
+        let member = self.draw(MEMBERS.len() as u64) as usize;
         let farewell = if self.draw(2) == 0 { Farewell::Closed } else { Farewell::Lost };
         self.partition.release(MEMBERS[member], farewell);
         self.locks.retain(|_, (its, _)| *its != member);
@@ -161,6 +183,7 @@ impl World {
         self.partition = SharePartition::new(self.settings, &self.kept);
         self.locks.clear();
         self.accepting.clear();
+        self.burying.clear();
         // What was given up and not written down comes once more.
         self.given_up.clear();
     }
@@ -183,7 +206,10 @@ fn play(seed: u64, settings: Settings) {
             let accept = |first, last| Ack { first, last, kind: AckType::Accept };
             let acks: Vec<_> = got.iter().map(|one| accept(one.first, one.last)).collect();
             world.partition.acknowledge(world.now_ms, "e", &acks).unwrap();
+            world.accounted.extend(got.iter().flat_map(|one| one.first..=one.last));
         }
+        world.note_given_up();
+        world.bury();
         if world.writing.take().is_some() || world.partition.take_write().is_some() {
             world.partition.written(true);
         }
@@ -191,6 +217,10 @@ fn play(seed: u64, settings: Settings) {
         world.partition.on_time(world.now_ms);
     }
     assert_eq!(world.partition.start(), RECORDS, "seed {seed}: somebody has a record for ever");
+    if settings.has_dead_letters {
+        let lost = (0..RECORDS).find(|offset| !world.accounted.contains(offset));
+        assert_eq!(lost, None, "seed {seed}: neither accepted nor a dead letter");
+    }
 }
 
 #[test]
@@ -201,5 +231,6 @@ fn every_record_is_accepted_once_or_given_up() {
     for seed in seeds {
         play(seed, SETTINGS);
         play(seed, pausing);
+        play(seed, Settings { has_dead_letters: true, ..pausing });
     }
 }
