@@ -23,7 +23,7 @@ use super::order::{Order, Solution};
 use super::record::Record;
 use super::share;
 use super::share::group::States;
-use super::share::states::Begun;
+use super::share::states::{Begun, Deletion};
 use super::streams;
 pub use crate::coordinator::{Now, Token};
 
@@ -110,7 +110,7 @@ pub enum Event {
         is_change: bool,
     },
     /// A share group has no state any more in these topics.
-    ForgetShares(Token, StrBytes, Vec<Uuid>),
+    ForgetShares(Token, StrBytes, Vec<Uuid>, Deletion),
     /// An operator is about to let a share group begin somewhere else.
     RaiseShareEpoch(Token, StrBytes),
     /// An operator has let a share group begin in these partitions.

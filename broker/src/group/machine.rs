@@ -225,8 +225,8 @@ impl StateMachine for Machine {
             Event::ShareStates { token, group_id, is_change } => {
                 out.reply(token, Answer::ShareStates(self.share_states(&group_id, is_change)));
             }
-            Event::ForgetShares(token, group_id, topics) => {
-                let states = self.forget_shares(now, &mut out, &group_id, &topics);
+            Event::ForgetShares(token, group_id, topics, deletion) => {
+                let states = self.forget_shares(now, &mut out, &group_id, &topics, deletion);
                 out.reply(token, Answer::ShareStates(states));
             }
             Event::RaiseShareEpoch(token, group_id) => {

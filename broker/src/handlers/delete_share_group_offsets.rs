@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::group::share::group::States;
 use crate::security::{Operation, Resource};
-use crate::share::persister;
+use crate::share::deletion;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let group = Resource::Group(&request.group_id);
@@ -19,13 +19,13 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         Err(group.denied())
     };
     let states = match states {
-        Ok(states) => states,
+        Ok((_, states)) => states,
         Err(error) => {
             let error_message = Some(error.name().into());
             return Response { error_code: error.into(), error_message, ..Default::default() };
         }
     };
-    let (mut responses, mut forgotten) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut responses = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let name = Resource::Topic(&topic.topic_name);
         let deleted = if broker.allows(context, Operation::Read, name) {
@@ -35,7 +35,6 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         };
         let error = deleted.err().unwrap_or(ErrorCode::None);
         let topic_id = deleted.unwrap_or_default();
-        forgotten.extend(deleted);
         responses.push(Topic {
             topic_name: topic.topic_name,
             topic_id,
@@ -43,23 +42,19 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             error_message: (error != ErrorCode::None).then(|| error.name().into()),
         });
     }
-    if let Err(error) = broker.groups().forget_shares(&request.group_id, forgotten).await {
-        let error_message = Some(error.name().into());
-        return Response { error_code: error.into(), error_message, ..Default::default() };
-    }
     Response { responses, ..Default::default() }
 }
 
 async fn delete(
     broker: &Broker,
     group: &StrBytes,
-    (epoch, states): &(i32, States),
+    states: &States,
     topic: &StrBytes,
 ) -> Result<protocol_codec::Uuid, ErrorCode> {
     let image = broker.image();
     let known = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let mut places = states.places();
-    places.retain(|(topic_id, _)| *topic_id == known.id);
-    persister::forget(broker, group, &places, *epoch).await?;
+    if states.topics().contains(&known.id) {
+        deletion::delete(broker, group, known.id).await?;
+    }
     Ok(known.id)
 }

@@ -10,13 +10,13 @@ use protocol_codec::messages::{
     read_share_group_state as read, read_share_group_state_summary as summary,
     write_share_group_state as write,
 };
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 use super::coordinator::SHARE_STATE_TOPIC;
 use super::coordinator::event::{Question, Refusal, Summary};
 use super::key::ShareKey;
-use super::state::{KeptState, NO_OFFSET, batches_of};
+use super::state::{KeptState, batches_of};
 use crate::broker::Broker;
 use crate::links::{Place, ask_leader};
 
@@ -54,28 +54,6 @@ pub async fn read(
 /// Has something written down.
 pub async fn change(broker: &Broker, key: &ShareKey, question: &Question) -> Result<(), Refusal> {
     ask(broker, key, question).await.map(|_done| ())
-}
-
-/// Has all forgotten that is known of a group in these partitions. Where that fails half-way, the group begins again
-/// where it was forgotten already: a leader serves nobody of whom nothing is known.
-pub async fn forget(
-    broker: &Broker,
-    group: &StrBytes,
-    places: &[(Uuid, i32)],
-    state_epoch: i32,
-) -> Result<(), ErrorCode> {
-    let key = |(topic_id, partition): &(Uuid, i32)| ShareKey::new(group, *topic_id, *partition);
-    for (at, place) in places.iter().enumerate() {
-        let Err(refusal) = change(broker, &key(place), &Question::Delete).await else { continue };
-        let begin = Question::Initialize { state_epoch, start_offset: NO_OFFSET };
-        for forgotten in places.iter().take(at).map(key) {
-            if let Err(refusal) = change(broker, &forgotten, &begin).await {
-                tracing::error!(share = %forgotten, "The group cannot begin again: {}", refusal.message);
-            }
-        }
-        return Err(refusal.error);
-    }
-    Ok(())
 }
 
 /// How far a group is in a partition.

@@ -15,7 +15,7 @@ use crate::group::record::STRING_BYTES_MAX;
 use crate::group::share::assigning::{raise_epoch, refuse};
 use crate::group::share::group::{ShareGroup, States};
 use crate::group::share::heartbeat::{Beat, heartbeat, leave};
-use crate::group::share::states::{self, Begun};
+use crate::group::share::states::{self, Begun, Deletion};
 
 impl Machine {
     /// Everything that it writes counts already.
@@ -75,12 +75,13 @@ impl Machine {
         out: &mut Outcome,
         group_id: &StrBytes,
         topics: &[Uuid],
+        deletion: Deletion,
     ) -> Result<(i32, States), ErrorCode> {
         let mut ctx = context!(self, now, out);
         let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
             return Err(ErrorCode::GroupIdNotFound);
         };
-        states::forget(&mut ctx, group, topics);
+        states::forget(&mut ctx, group, topics, deletion);
         if !group.members.is_empty() {
             // They have come meanwhile, and begin anew.
             raise_epoch(&mut ctx, group);

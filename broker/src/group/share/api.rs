@@ -6,7 +6,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::group::States;
 use super::heartbeat::{Beat, check, refusal};
-use super::states::Begun;
+use super::states::{Begun, Deletion};
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::parked;
 use crate::group::api::unexpected;
@@ -53,9 +53,10 @@ impl GroupCoordinator {
         &self,
         group_id: &StrBytes,
         topics: Vec<Uuid>,
+        deletion: Deletion,
     ) -> Result<(i32, States), ErrorCode> {
         let group = owned_str(group_id);
-        let event = |token| Event::ForgetShares(token, group, topics);
+        let event = |token| Event::ForgetShares(token, group, topics, deletion);
         states(parked(self.submit(group_id, event)).await)
     }
 

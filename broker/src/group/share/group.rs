@@ -48,12 +48,9 @@ pub struct States {
 }
 
 impl States {
-    /// All partitions of which the share coordinator knows, or is being told.
-    pub fn places(&self) -> Vec<(Uuid, i32)> {
-        let topics = self.begun.iter().chain(&self.beginning);
-        let places = topics
-            .flat_map(|(id, named)| named.partitions.iter().map(|partition| (*id, *partition)));
-        places.collect()
+    /// All topics of which share coordinators may know.
+    pub fn topics(&self) -> BTreeSet<Uuid> {
+        self.begun.keys().chain(self.beginning.keys()).chain(self.ending.keys()).copied().collect()
     }
 }
 

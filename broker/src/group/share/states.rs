@@ -27,6 +27,13 @@ pub struct Begun {
     pub partition: i32,
 }
 
+/// Whether the share coordinators have deleted what they knew of a group in a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deletion {
+    Pending,
+    Done,
+}
+
 /// Partitions that the members read, and in which the group has yet to begin. Writes them down.
 pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Errand> {
     let mut states = group.own.states.clone();
@@ -45,6 +52,7 @@ pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Err
         let question = Question::Initialize { state_epoch, start_offset };
         partitions.extend(new.iter().map(|partition| (topic.id, *partition, question.clone())));
         let name = StrBytes::from(&*topic.name);
+        states.ending.remove(&topic.id);
         states.beginning.insert(topic.id, Named { name, partitions: new.into_iter().collect() });
     }
     write(ctx, group, states);
@@ -80,6 +88,7 @@ pub(super) fn begun(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[(Uu
 pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[Begun]) {
     let mut states = group.own.states.clone();
     for Begun { topic_id, name, partition } in places {
+        states.ending.remove(topic_id);
         let begun = states.begun.entry(*topic_id).or_default();
         begun.name = name.clone();
         begun.partitions.insert(*partition);
@@ -87,13 +96,20 @@ pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, place
     write(ctx, group, states);
 }
 
-/// The group has nothing to do any more with topics.
-pub(in crate::group) fn forget(ctx: &mut Context<'_>, group: &mut ShareGroup, topics: &[Uuid]) {
+/// The group has nothing to do any more with topics: members that come from now on begin anew.
+pub(in crate::group) fn forget(
+    ctx: &mut Context<'_>,
+    group: &mut ShareGroup,
+    topics: &[Uuid],
+    deletion: Deletion,
+) {
     let mut states = group.own.states.clone();
     for topic_id in topics {
-        states.begun.remove(topic_id);
-        states.beginning.remove(topic_id);
-        states.ending.remove(topic_id);
+        let known = states.begun.remove(topic_id).or(states.beginning.remove(topic_id));
+        match deletion {
+            Deletion::Pending => states.ending.extend(known.map(|named| (*topic_id, named.name))),
+            Deletion::Done => _ = states.ending.remove(topic_id),
+        }
     }
     write(ctx, group, states);
 }

@@ -10,7 +10,7 @@ use protocol_codec::{ErrorCode, Uuid};
 
 use super::ShareMembersConfig;
 use super::heartbeat::Beat;
-use super::states::{Begun, Errand};
+use super::states::{Begun, Deletion, Errand};
 use crate::coordinator::StateMachine;
 use crate::coordinator::machine::MachineRecord;
 use crate::group::GroupConfig;
@@ -256,4 +256,21 @@ fn members_are_heard_of_as_configured() {
     assert_eq!(again.heartbeat_interval_ms, 15_000);
     coordinator.pass(49_999);
     assert_eq!(coordinator.beat("a", again.member_epoch).error_code, 0);
+}
+
+#[test]
+fn members_begin_anew_after_a_deletion_that_was_cut_off() {
+    let mut coordinator = Coordinator::new(1);
+    let _ = (coordinator.beat("a", 0), coordinator.beat("a", -1));
+    let forget = Event::ForgetShares(Token(0), "g".into(), vec![Uuid::ONE], Deletion::Pending);
+    let mut out = coordinator.machine.handle(coordinator.now(), forget);
+    let (_, Answer::ShareStates(Ok((_, states)))) = &out.replies[0] else {
+        panic!("it is refused")
+    };
+    assert_eq!(states.topics(), [Uuid::ONE].into(), "the next try finds it");
+    coordinator.log.append(&mut out.records);
+    coordinator.reload();
+    coordinator.told.clear();
+    assert_eq!(partitions(&coordinator.beat("a", 0)), Some(vec![0]));
+    assert!(matches!(coordinator.told[..], [Asked::Initialize { start_offset: -1, .. }]));
 }
