@@ -7,10 +7,12 @@ use serde::Serialize;
 
 use super::lag::{at_least, number};
 use super::no_such_group;
-use crate::admin::groups::{self, GroupDescription, GroupLag, Member};
+use crate::admin::configs::{self, Resource};
+use crate::admin::groups::{self, GroupDescription, GroupKind, GroupLag, Member};
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{Row, heading, table};
+use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DescribeArgs {
@@ -28,6 +30,20 @@ struct Described {
     group: GroupDescription,
     lag: Option<i64>,
     topics: Vec<groups::TopicLag>,
+    /// Of a share group: where it begins in a topic that is new to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    auto_offset_reset: Option<String>,
+}
+
+const OFFSET_RESET: &str = "share.auto.offset.reset";
+
+/// `None`: it is no share group, or its settings are not for who asks.
+async fn auto_offset_reset(cluster: &Cluster, group: &GroupDescription) -> Option<String> {
+    if group.kind != Some(GroupKind::Share) {
+        return None;
+    }
+    let configs = configs::describe(cluster, &Resource::Group(group.group.clone())).await.ok()?;
+    configs.into_iter().find(|config| config.name == OFFSET_RESET)?.value
 }
 
 impl DescribeArgs {
@@ -39,7 +55,8 @@ impl DescribeArgs {
             if !group.is_there() && topics.is_empty() {
                 return Err(no_such_group(&self.group));
             }
-            Ok(Described { group, lag, topics })
+            let auto_offset_reset = auto_offset_reset(&cluster, &group).await;
+            Ok(Described { group, lag, topics, auto_offset_reset })
         })?;
         self.output.show(&described)
     }
@@ -56,6 +73,12 @@ impl Shown for Described {
             self.group.state,
             at_least(self.lag, self.topics.iter().flat_map(groups::TopicLag::unserved))
         );
+        if self.auto_offset_reset.as_deref() == Some("latest") {
+            let _ = writeln!(
+                out,
+                "It begins at the end of a topic ({OFFSET_RESET}=latest); `barnabas group seek` takes it to older records."
+            );
+        }
         if !self.group.members.is_empty() {
             out.push('\n');
             let mut rows = vec![heading(&["MEMBER", "CLIENT", "HOST", "READS"])];

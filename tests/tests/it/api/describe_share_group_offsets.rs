@@ -59,6 +59,7 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         ] {
             note(&mut said, &session.bootstrap, words);
         }
+        assert!(said.contains("It begins at the end of a topic"), "{said}");
         session.line(&said);
         let _ = session.ask(0, &end());
         let _ = session.ask(1, &show(group));
