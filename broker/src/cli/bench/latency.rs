@@ -73,7 +73,9 @@ impl LatencyArgs {
         let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, Place::End)).collect();
         let ends = find(cluster, &topic, &ends, ISOLATION).await?;
         let sections = ends.iter().map(|(id, end)| (*id, Section { from: *end, until: None }));
-        let consumer = Consumer::new(cluster, topic, sections, ISOLATION, patience);
+        // A connection is answered in order: behind a fetch that waits, the record that it waits for would wait too.
+        let reader = self.place.cluster.connect().await?;
+        let consumer = Consumer::new(&reader, topic, sections, ISOLATION, patience);
         let run = Run {
             id: now_ms().to_be_bytes(),
             sent: Mutex::default(),
