@@ -5,6 +5,7 @@ mod token;
 
 use std::fmt;
 use std::fs;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +26,24 @@ use crate::security::tls::ClientTls;
 /// The listener that stands for the one that is asked, in the settings that are made of a client's.
 const LISTENER: &str = "ASKED";
 
+/// Where a broker of any make is, in a container too, unless it was told otherwise.
+const USUAL_ADDRESS: &str = "localhost:9092";
+
+/// Whom to ask where nobody is named: the one cluster whose nodes run here, or else whoever listens at the usual address.
+fn unnamed(proc: &Path, usual: &str) -> Result<Vec<Asked>, String> {
+    running::cluster(proc).or_else(|why| match TcpStream::connect(usual) {
+        Ok(_) => Ok(vec![running::asked(proc, usual)]),
+        Err(_) => {
+            Err(format!("{why}, and nobody listens at {usual}; name nodes to ask with --bootstrap"))
+        }
+    })
+}
+
 /// The nodes that a command asks.
 #[derive(Debug, Args)]
 pub(super) struct NodesArgs {
     /// Nodes to ask, of which the first that answers counts [default: BARNABAS_BOOTSTRAP, or those that run on
-    /// this machine or in this container].
+    /// this machine or in this container, or localhost:9092].
     #[arg(
         short,
         long,
@@ -81,8 +95,7 @@ impl NodesArgs {
         let whom = self.whom()?;
         let Some(file) = &whom.file else {
             if whom.addresses.is_empty() {
-                let here = running::cluster(Path::new("/proc"));
-                return here.map_err(|why| format!("{why}; name nodes to ask with --bootstrap"));
+                return unnamed(Path::new("/proc"), USUAL_ADDRESS);
             }
             let here = |address: &String| running::asked(Path::new("/proc"), address);
             return Ok(whom.addresses.iter().map(here).collect());
