@@ -32,7 +32,7 @@ use self::stopping::Stopping;
 use self::view::ClusterView;
 use super::failure;
 use super::output::{complain, exit};
-use super::session::{Output, ReachArgs, run_apart};
+use super::session::{Output, OutputArgs, ReachArgs, run_apart};
 
 /// Between two looks of `--wait`: replicas come back at any moment, and nothing tells a client.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -91,12 +91,8 @@ pub(super) struct StatusArgs {
     /// Show the state anew every second.
     #[arg(long, conflicts_with = "can_stop")]
     watch: bool,
-    /// A table for people, or one JSON object a look for programs.
-    #[arg(short, long, value_enum, value_name = "FORM", default_value_t = Output::Table)]
-    output: Output,
-    /// The same as -o json.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    output: OutputArgs,
     /// How long to wait for an answer, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
@@ -120,7 +116,7 @@ impl ClusterCommand {
 
 impl StatusArgs {
     fn is_for_programs(&self) -> bool {
-        self.json || self.output == Output::Json
+        self.output.form() == Output::Json
     }
 
     fn look(&self) -> Result<ClusterView, String> {

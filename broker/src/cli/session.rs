@@ -51,6 +51,9 @@ pub(super) struct OutputArgs {
     /// A table for people, or one JSON document for programs.
     #[arg(short, long, value_enum, value_name = "FORM", default_value_t = Output::Table)]
     output: Output,
+    /// The same as -o json.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -173,9 +176,13 @@ fn mapped(text: &str) -> Result<(Address, Address), String> {
 }
 
 impl OutputArgs {
+    pub(super) fn form(&self) -> Output {
+        if self.json { Output::Json } else { self.output }
+    }
+
     /// Writes to stdout what was asked for.
     pub(super) fn show(&self, shown: &impl Shown) -> Result<(), Failure> {
-        let text = match self.output {
+        let text = match self.form() {
             Output::Table => shown.text(),
             Output::Json => serde_json::to_string_pretty(shown).map_err(io::Error::from)? + "\n",
         };
@@ -186,7 +193,7 @@ impl OutputArgs {
     pub(super) fn show_anew(&self, shown: &impl Shown) -> Result<(), Failure> {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();
-        let text = match self.output {
+        let text = match self.form() {
             Output::Table if out.is_terminal() => CLEAR.to_owned() + &shown.text(),
             Output::Table => shown.text(),
             Output::Json => serde_json::to_string(shown).map_err(io::Error::from)? + "\n",
