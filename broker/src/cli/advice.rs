@@ -13,6 +13,11 @@ pub(super) fn meant_key(error: &ClusterError) -> Option<String> {
     let (unknown, typed) = said.rsplit_once(" config name: ")?;
     let of = |scope: &Scope| unknown.ends_with(scope.noun());
     let scope = [Scope::Topic, Scope::Group].into_iter().find(of)?;
+    meant(scope, typed)
+}
+
+/// What may have been meant by a key that topics, groups or brokers do not have.
+pub(super) fn meant(scope: Scope, typed: &str) -> Option<String> {
     if let Some(near) = nearest(typed, table::keys(scope).map(|key| key.name)) {
         return Some(format!("did you mean {near}?"));
     }
@@ -56,13 +61,17 @@ fn of_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidConfig => "barnabas config explain KEY says what a key takes",
         ErrorCode::GroupIdNotFound => "barnabas group list shows those that there are",
         ErrorCode::InconsistentGroupProtocol => {
-            "the group is one of another kind, as barnabas group list shows; take another name"
+            "the group is one of another kind, as barnabas group list shows: take another name, or for a share group \
+             kafka-console-share-consumer.sh"
         }
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "barnabas group describe names the members that have to stop first"
         }
         ErrorCode::InvalidReplicationFactor => {
             "barnabas cluster status shows how many brokers there are"
+        }
+        ErrorCode::InvalidRecord => {
+            "if it lacks a key: --key gives one, --key-separator takes it from each line"
         }
         ErrorCode::MessageTooLarge => {
             "max.message.bytes of the topic says how large a record may be: barnabas config set changes it"

@@ -47,6 +47,12 @@ impl DoctorArgs {
         let mut report = Report::default();
         let mut log_dirs = Vec::new();
         if let Some(file) = self.file.clone() {
+            if !file.exists() && file.to_string_lossy().contains(':') {
+                return Err(Failure::usage(format!(
+                    "there is no file {0}; -b {0} names a broker",
+                    file.display()
+                )));
+            }
             let judged = settings::look(file, environment);
             report.findings.extend(judged.findings);
             log_dirs = judged.log_dirs;

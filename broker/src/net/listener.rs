@@ -41,7 +41,7 @@ pub enum BindError {
     Resolve { listener: String, host: String, error: io::Error },
     #[error(
         "listener {listener} cannot use port {port}: it is in use already. Stop the other process \
-         or choose another port with --override listeners={listener}://{host}:PORT"
+         or choose another port: barnabas server --override listeners={listener}://{host}:PORT"
     )]
     InUse { listener: String, host: String, port: u16 },
     #[error("listener {listener} cannot listen on {address}: {error}")]

@@ -23,9 +23,10 @@ pub const LOCK_FILE: &str = ".lock";
 /// Why a directory could not be locked.
 #[derive(Debug, Error)]
 pub enum LockError {
-    /// Kafka's words.
+    /// It begins with Kafka's words.
     #[error(
-        "Failed to acquire lock on file .lock in {}. A Kafka instance in another process or thread is using this directory.",
+        "Failed to acquire lock on file .lock in {}. A Kafka instance in another process or thread is using this directory. \
+         That may be a Barnabas too: each needs log.dirs of its own.",
         dir.display()
     )]
     Held { dir: PathBuf },

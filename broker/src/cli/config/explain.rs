@@ -126,7 +126,9 @@ fn meant(typed: &str) -> String {
     let near = nearest(typed, names.keys().copied()).or_else(|| nearest(typed, words.into_iter()));
     match near {
         Some(near) => format!("there is no key {typed}; did you mean {near}?"),
-        None => format!("there is no key {typed}, and none with that in it"),
+        None => format!(
+            "there is no key {typed}, and none with that in it; settings of clients are in their own manuals"
+        ),
     }
 }
 

@@ -3,12 +3,14 @@
 use clap::Args;
 
 use super::TargetArgs;
-use crate::admin::configs::{self, Change};
+use crate::admin::configs::{self, Change, Resource};
 use crate::admin::dead_letters;
+use crate::cli::advice;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, setting};
 use crate::client::cluster::{Cluster, ClusterError};
+use crate::config::table::{self, Scope};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetArgs {
@@ -39,9 +41,29 @@ impl SetArgs {
                 true => Failure { advice: Some(BY_RESTART.to_owned()), ..error.into() },
                 false => error.into(),
             })?;
+            if matches!(resource, Resource::Broker(_) | Resource::AllBrokers) {
+                self.warn_of_unknown_keys();
+            }
             self.warn_of_lost_records(&cluster).await;
             Ok(())
         })
+    }
+
+    /// Brokers take any key, as it may be one of a plugin.
+    fn warn_of_unknown_keys(&self) {
+        let keys = self
+            .set
+            .iter()
+            .map(|(key, _)| key)
+            .filter(|key| table::strip_listener_prefix(key).is_none());
+        for key in keys.filter(|key| table::find(Scope::Broker, key).is_none()) {
+            let meant = advice::meant(Scope::Broker, key)
+                .map(|meant| format!("; {meant}"))
+                .unwrap_or_default();
+            complain(&format!(
+                "Kafka's brokers have no key {key}, and keep it without effect until --unset{meant}"
+            ));
+        }
     }
 
     async fn warn_of_lost_records(&self, cluster: &Cluster) {

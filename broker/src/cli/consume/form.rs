@@ -51,6 +51,9 @@ impl Form {
 
     /// A pattern with the letters of kcat, and some more.
     pub(super) fn pattern(text: &str) -> Result<Self, String> {
+        if matches!(text, "json" | "hex" | "text") {
+            return Err(format!("that would print this word for each record; -o {text} is meant"));
+        }
         let mut pieces = Vec::new();
         let mut plain = Vec::new();
         let mut rest = text.chars();
@@ -231,7 +234,7 @@ mod tests {
         let pattern = r"%t-%p@%o %k(%K)=%s(%S) %T %D %h%%\x41\n";
         let expected = "t-1@7 k(1)=\u{1b}!(2) 5 1970-01-01T00:00:00.005Z %A\n";
         assert_eq!(shown(pattern, Bytes::AsTheyAre), expected);
-        for wrong in ["%", "%x", "\\", "\\q", "\\xg1"] {
+        for wrong in ["json", "%", "%x", "\\", "\\q", "\\xg1"] {
             assert!(Form::pattern(wrong).is_err(), "{wrong}");
         }
     }

@@ -86,7 +86,8 @@ impl EntityType {
             "ips" => Self::Ip,
             _ => {
                 return Err(Failure::new(format!(
-                    "--entity-type {name} is not here, but topics, brokers, groups, users, clients and ips"
+                    "--entity-type {name} is not here, but topics, brokers, groups, users, clients and ips; Kafka's own \
+                     tools have the others"
                 )));
             }
         })

@@ -203,7 +203,7 @@ pub(super) fn say_ready(
     };
     tracing::info!(
         "Ready in {took} ms: listening on {}, data in {} ({} logs). Try: \
-         kafka-console-producer.sh --bootstrap-server {bootstrap}{access} --topic greetings",
+         echo hello | barnabas produce greetings -b {bootstrap}{access}",
         addresses.join(", "),
         dirs.join(", "),
         report.logs,

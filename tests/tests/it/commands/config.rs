@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::tool::{Answer, output_of};
 
@@ -59,4 +60,14 @@ fn a_file_is_judged_and_a_key_explained_without_a_cluster() {
     let said = alone(&["config", "explain", "retention.ms"]).ok();
     assert!(said.contains("log.retention.hours"), "{said}");
     assert!(alone(&["config", "explain", "retention.mss"]).failed().contains("did you mean"));
+}
+
+#[test]
+fn a_key_that_brokers_take_and_do_not_know_is_pointed_out() {
+    let node = Node::new();
+    let broker = node.start();
+    let set = |key| ask(&node.bootstrap(), &format!("config set --all-brokers {key}=1d")).stderr;
+    assert!(set("log.retension.ms").contains("did you mean log.retention.ms?"));
+    assert_eq!(set("log.retention.ms"), "");
+    broker.stop();
 }
