@@ -151,6 +151,11 @@ fn config(said: DescribeConfigsResourceResult) -> Config {
     }
 }
 
+/// The value of one config. `None`: it has none, or it is not for who asks.
+pub async fn value(cluster: &Cluster, resource: &Resource, key: &str) -> Option<String> {
+    describe(cluster, resource).await.ok()?.into_iter().find(|config| config.name == key)?.value
+}
+
 /// One config of many topics, by topic. Missing are those that are not there, or do not show it.
 pub async fn of_topics(
     cluster: &Cluster,

@@ -1,8 +1,11 @@
-//! Groups of consumers that stand still or fall behind. Both show only in two looks.
+//! Groups of consumers that stand still or fall behind. Both show only in two looks. And share groups that lose
+//! their dead letters.
 
 use std::time::Duration;
 
 use super::finding::{Check, Finding};
+use crate::admin::configs::{self, Resource};
+use crate::admin::dead_letters;
 use crate::admin::groups::{self, GroupLag, GroupListing};
 use crate::client::cluster::{Cluster, ClusterError};
 
@@ -17,12 +20,16 @@ const EMPTY: &str = "Empty";
 
 pub(super) async fn look(cluster: &Cluster) -> Result<Vec<Finding>, ClusterError> {
     let all = groups::list(cluster).await?;
+    let mut found = Vec::new();
+    for queue in all.iter().filter(|one| one.protocol == "share") {
+        found.extend(lost_letters(cluster, &queue.group).await);
+    }
     let read = all.into_iter().filter(GroupListing::reads_partitions);
     let names: Vec<String> = read.map(|one| one.group).collect();
     let before = groups::lag(cluster, &names).await?;
     let (idle, active): (Vec<GroupLag>, Vec<GroupLag>) =
         before.into_iter().filter(|one| one.lag > Some(0)).partition(|one| one.state == EMPTY);
-    let mut found: Vec<Finding> = idle.iter().map(left).collect();
+    found.extend(idle.iter().map(left));
     if !active.is_empty() {
         tokio::time::sleep(BETWEEN_LOOKS).await;
         let names: Vec<String> = active.iter().map(|one| one.group.clone()).collect();
@@ -30,6 +37,18 @@ pub(super) async fn look(cluster: &Cluster) -> Result<Vec<Finding>, ClusterError
         found.extend(active.iter().zip(&after).filter_map(|(before, after)| judge(before, after)));
     }
     Ok(found)
+}
+
+/// A share group that names a dead-letter topic which takes none.
+async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
+    let resource = Resource::Group(group.to_owned());
+    let topic = configs::value(cluster, &resource, "errors.deadletterqueue.topic.name").await;
+    let topic = topic.filter(|topic| !topic.is_empty())?;
+    let why = dead_letters::obstacle(cluster, &topic).await.ok()??;
+    Some(Finding::problem(
+        Check::Groups,
+        format!("no dead letters of group {group} come to {topic}: {why}"),
+    ))
 }
 
 /// A group that nobody is in.

@@ -42,8 +42,7 @@ async fn auto_offset_reset(cluster: &Cluster, group: &GroupDescription) -> Optio
     if group.kind != Some(GroupKind::Share) {
         return None;
     }
-    let configs = configs::describe(cluster, &Resource::Group(group.group.clone())).await.ok()?;
-    configs.into_iter().find(|config| config.name == OFFSET_RESET)?.value
+    configs::value(cluster, &Resource::Group(group.group.clone()), OFFSET_RESET).await
 }
 
 impl DescribeArgs {

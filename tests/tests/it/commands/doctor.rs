@@ -1,6 +1,8 @@
 //! `barnabas doctor`.
 
 use tests::barnabas::Node;
+use tests::client::Client;
+use tests::share_member::{ShareMember, begin_at_start};
 
 use super::ask;
 
@@ -23,5 +25,21 @@ fn an_advertised_name_that_does_not_resolve_is_found() {
         assert!(answer.stdout.contains(part), "{part}: {answer:?}");
     }
     assert!(!answer.success);
+    broker.stop();
+}
+
+#[test]
+fn a_share_group_that_loses_its_dead_letters_is_found() {
+    let node = Node::new();
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
+    let _ = ask(&bootstrap, "topic create jobs").ok();
+    let _ =
+        ask(&bootstrap, "config set --group jobs errors.deadletterqueue.topic.name=dlq.none").ok();
+    let mut client = Client::connect(&bootstrap);
+    begin_at_start(&mut client, "jobs");
+    let _member = ShareMember::join(&mut client, Client::connect(&bootstrap), "jobs", 0);
+    let said = ask(&bootstrap, "doctor").failed();
+    assert!(said.contains("no dead letters of group jobs come to dlq.none"), "{said}");
     broker.stop();
 }
