@@ -37,7 +37,8 @@ fn document() -> String {
 
 fn keys(scope: Scope, treatment: Treatment) -> impl Iterator<Item = &'static ConfigKey> {
     let is_shown = move |key: &&ConfigKey| {
-        key.treatment == treatment && !key.internal && !key.name.starts_with(OWN_PREFIX)
+        let has_own_section = scope == Scope::Broker && key.name.starts_with(OWN_PREFIX);
+        key.treatment == treatment && !key.internal && !has_own_section
     };
     table::keys(scope).filter(is_shown)
 }
@@ -92,11 +93,15 @@ fn brokers(page: &mut String) {
 
 fn others(page: &mut String) {
     page.push_str("## Groups and client metrics\n\n");
-    let group = keys(Scope::Group, Treatment::Known);
-    let note = "These concern the consumer, share and streams group protocols.";
-    section(page, "### Groups: known, without effect yet", note, group, Column::None);
-    let metrics = keys(Scope::ClientMetrics, Treatment::Known);
-    section(page, "### Client metrics: known, without effect yet", "", metrics, Column::None);
+    for (scope, title, note) in [
+        (Scope::Group, "Groups", "`barnabas config set --group NAME` sets them."),
+        (Scope::ClientMetrics, "Client metrics", "`kafka-client-metrics.sh` sets them."),
+    ] {
+        let acted = keys(scope, Treatment::Acted);
+        section(page, &format!("### {title}: in force"), note, acted, Column::None);
+        let known = keys(scope, Treatment::Known);
+        section(page, &format!("### {title}: known, without effect yet"), "", known, Column::None);
+    }
 }
 
 fn section<'a>(
@@ -151,4 +156,15 @@ fn row(key: &ConfigKey, column: Column) -> String {
 #[test]
 fn the_page_of_keys_is_up_to_date() {
     compare("CONFIGURATION.md", &document());
+}
+
+#[test]
+fn every_key_that_acts_is_on_it() {
+    let page = document();
+    let all = [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics]
+        .into_iter()
+        .flat_map(table::keys);
+    for key in all.filter(|key| key.treatment == Treatment::Acted && !key.internal) {
+        assert!(page.contains(&format!("\n| `{}` |", key.name)), "{}", key.name);
+    }
 }
