@@ -24,7 +24,7 @@ use crate::dispatch::{Answer, Fault, Reply};
 use crate::share::leader::{Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
 use crate::share::partition::expire::Farewell;
-use crate::share::session::{self, FINAL_EPOCH, INITIAL_EPOCH, Member, Place};
+use crate::share::session::{self, FINAL_EPOCH, Member, Place, Places};
 
 /// From this version on, locks can be renewed, and a member says how strict its limit is.
 const STRICT_FROM: i16 = 2;
@@ -80,7 +80,7 @@ fn open(
     context: &RequestContext,
     member: &Member,
     request: &Request,
-) -> Result<Vec<Place>, ErrorCode> {
+) -> Result<Places, ErrorCode> {
     let named = request
         .topics
         .iter()
@@ -99,11 +99,7 @@ fn open(
         added: &added,
         forgotten: &forgotten,
         has_acks,
-        until_ms: broker.clock().monotonic_ms() + i64::from(request.max_wait_ms.max(0)),
     };
-    if epoch == INITIAL_EPOCH {
-        broker.shares().welcome(member);
-    }
     let places = broker.shares().sessions().fetch(member, &asked)?;
     connection.keep(|| Box::new(broker.shares().guard(connection.id)));
     Ok(places)
@@ -114,13 +110,18 @@ async fn serve(
     context: &RequestContext,
     request: &Request,
     member: &Member,
-    places: Vec<Place>,
+    places: Places,
 ) -> Fetched {
     let mut lookup = Lookup::new(broker, context);
+    // What is wrong with a partition is told when it is looked at.
+    for leader in places.new.iter().flat_map(|place| lookup.leader(&member.group, *place)) {
+        leader.confirm();
+        broker.shares().see_to(&leader);
+    }
     let said = take_down(&mut lookup, request, member);
     let mut told: BTreeMap<Place, Told> = BTreeMap::new();
     if !request.is_renew_ack && request.share_session_epoch != FINAL_EPOCH {
-        told = fetch(&mut lookup, request, member, &places).await;
+        told = fetch(&mut lookup, request, member, &places.all).await;
     }
     for (place, said) in said {
         told.entry(place).or_default().acknowledged = Some(settled(said).await);

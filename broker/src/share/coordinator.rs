@@ -3,7 +3,8 @@
 //!
 //! Around the machine is what every coordinator has: [`crate::coordinator`].
 //!
-//! Invariants: what an older leader of a partition writes is refused once a newer one has read. Each record has
+//! Invariants: what an older leader of a partition writes is refused once a newer one has read, and so is
+//! what any leader writes who has not read since the group began anew. Each record has
 //! the whole state of a partition, where Kafka writes changes in between: so the topic can be compacted, and
 //! nobody has to know which offsets of it still count. Both are read.
 //!
@@ -25,7 +26,7 @@ use controller::MetadataImage;
 use protocol_codec::ErrorCode;
 
 use self::event::{Answer, Event, Outcome, Question, Refusal, Summary};
-use self::record::{Change, Known, Record};
+use self::record::{Change, Known, Record, UNREAD};
 use super::key::ShareKey;
 use super::state::{KeptState, NO_OFFSET, kept};
 use crate::config::BrokerConfig;
@@ -200,7 +201,6 @@ impl Machine {
         let mut known = Known::new(now.wall_ms, state_epoch, start_offset);
         if let Some(before) = before {
             known.snapshot_epoch = before.snapshot_epoch.wrapping_add(1);
-            known.leader_epoch = before.leader_epoch;
         }
         self.change(out, key, Change::Whole(known));
         Ok(())
@@ -240,7 +240,8 @@ impl Machine {
         if known.leader_epoch > leader_epoch {
             return Err(Refusal::OLD_LEADER);
         }
-        if known.state_epoch > state_epoch {
+        // A group that was deleted and made again has the same epochs once more.
+        if known.state_epoch > state_epoch || known.leader_epoch == UNREAD {
             return Err(Refusal::OLD_STATE);
         }
         let mut known = known.next(now.wall_ms);
@@ -277,7 +278,7 @@ impl From<&Known> for Summary {
     fn from(known: &Known) -> Self {
         Self {
             state_epoch: known.state_epoch,
-            leader_epoch: known.leader_epoch,
+            leader_epoch: known.leader_epoch.max(0),
             start_offset: known.start_offset,
             complete_count: known.complete_count,
         }

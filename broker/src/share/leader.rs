@@ -173,6 +173,14 @@ impl ShareLeader {
         })
     }
 
+    /// A member begins to fetch. The group may have been moved or deleted before it came, of which nobody tells a leader:
+    /// the coordinator refuses the next write then.
+    pub fn confirm(&self) {
+        if let Stage::Serving(serving) = &mut *self.stage.lock() {
+            serving.partition.confirm();
+        }
+    }
+
     /// A member has gone.
     pub fn release(&self, member: &str, farewell: Farewell) {
         let released = self.serving(|serving| Ok(serving.partition.release(member, farewell)));

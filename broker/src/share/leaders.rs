@@ -111,21 +111,13 @@ impl Shares {
         leader
     }
 
-    fn of_group(&self, group: &str) -> Vec<Arc<ShareLeader>> {
-        let leaders = self.leaders.lock();
-        leaders.values().filter(|leader| *leader.key.group == *group).cloned().collect()
-    }
-
-    /// A member is about to open a session. If all others have fallen silent, the group may have been moved since.
-    pub fn welcome(&self, member: &Member) {
-        if !self.sessions.has_group(&member.group, self.clock.monotonic_ms()) {
-            self.of_group(&member.group).iter().for_each(|leader| self.retire(leader));
-        }
-    }
-
     /// A member has gone: others get what it had.
     pub fn release(&self, member: &Member, farewell: Farewell) {
-        for leader in self.of_group(&member.group) {
+        let leaders = self.leaders.lock();
+        let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
+        let of_group: Vec<_> = of_group.cloned().collect();
+        drop(leaders);
+        for leader in of_group {
             leader.release(&member.id, farewell);
             self.see_to(&leader);
             self.retire(&leader);
@@ -166,7 +158,7 @@ impl Shares {
         let is_its = |known: &Arc<ShareLeader>| Arc::ptr_eq(known, leader);
         let is_known = leaders.get(&leader.key).is_some_and(is_its);
         let now_ms = self.clock.monotonic_ms();
-        if !is_known || self.sessions.has_group(&leader.key.group, now_ms) {
+        if !is_known || self.sessions.has_group(&leader.key.group) {
             return;
         }
         match leader.retire(now_ms) {

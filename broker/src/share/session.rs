@@ -22,10 +22,6 @@ const PARTITIONS_MAX: usize = 100_000;
 /// Of all sessions together, 20 bytes each. Nobody looks whether they exist: they may be newer than this broker knows.
 const ALL_PARTITIONS_MAX: usize = 4_000_000;
 
-/// Who has not fetched for so long may be no member any more, although its connection stands. Less than the shortest
-/// session that Kafka allows by default, 45 s.
-const SILENCE_MS: i64 = 30_000;
-
 /// A partition, by the id of its topic and its number.
 pub type Place = (Uuid, i32);
 
@@ -43,7 +39,7 @@ impl Member {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Session {
     /// That of the next request.
     epoch: i32,
@@ -51,8 +47,6 @@ struct Session {
     partitions: Vec<Place>,
     /// Whose turn it is first.
     turn: usize,
-    /// Until when its last fetch may wait.
-    until_ms: i64,
 }
 
 /// All sessions of this broker.
@@ -71,8 +65,15 @@ pub struct Asked<'a> {
     pub added: &'a [Place],
     pub forgotten: &'a [Place],
     pub has_acks: bool,
-    /// Until when it may wait.
-    pub until_ms: i64,
+}
+
+/// The partitions that a fetch means.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Places {
+    /// In the order of their turns.
+    pub all: Vec<Place>,
+    /// Those that the session did not have before.
+    pub new: Vec<Place>,
 }
 
 impl ShareSessions {
@@ -88,16 +89,16 @@ impl ShareSessions {
         self.len() == 0
     }
 
-    /// The partitions that a fetch means, in the order of their turns.
+    /// Notes a fetch.
     ///
     /// # Errors
     /// It is not the next request of its session.
-    pub fn fetch(&self, member: &Member, asked: &Asked<'_>) -> Result<Vec<Place>, ErrorCode> {
+    pub fn fetch(&self, member: &Member, asked: &Asked<'_>) -> Result<Places, ErrorCode> {
         let mut sessions = self.sessions.lock();
         match asked.epoch {
             FINAL_EPOCH => {
                 sessions.get(member).ok_or(ErrorCode::ShareSessionNotFound)?;
-                return Ok(Vec::new());
+                return Ok(Places::default());
             }
             INITIAL_EPOCH => {
                 if asked.has_acks {
@@ -107,12 +108,14 @@ impl ShareSessions {
                 if sessions.len() >= self.max {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
-                sessions.insert(member.clone(), Session::default());
+                let connection = asked.connection;
+                let session = Session { epoch: 0, connection, partitions: Vec::new(), turn: 0 };
+                sessions.insert(member.clone(), session);
             }
             _ => {}
         }
         let session = advance(&mut sessions, member, asked.epoch)?;
-        (session.connection, session.until_ms) = (asked.connection, asked.until_ms);
+        session.connection = asked.connection;
         let before = session.partitions.len();
         if !asked.added.is_empty() {
             let mut known: HashSet<Place> = session.partitions.iter().copied().collect();
@@ -122,6 +125,7 @@ impl ShareSessions {
                 }
             }
         }
+        let new = session.partitions[before..].to_vec();
         if !asked.forgotten.is_empty() {
             let forgotten: HashSet<&Place> = asked.forgotten.iter().collect();
             session.partitions.retain(|place| !forgotten.contains(place));
@@ -132,11 +136,11 @@ impl ShareSessions {
         let turn = session.turn % partitions.len().max(1);
         partitions.rotate_left(turn);
         let all = || sessions.values().map(|session| session.partitions.len()).sum::<usize>();
-        if partitions.len() > before && all() > ALL_PARTITIONS_MAX {
+        if !new.is_empty() && all() > ALL_PARTITIONS_MAX {
             sessions.remove(member);
             return Err(ErrorCode::ShareSessionLimitReached);
         }
-        Ok(partitions)
+        Ok(Places { all: partitions, new })
     }
 
     /// Notes a request that acknowledges and fetches nothing.
@@ -152,13 +156,9 @@ impl ShareSessions {
         }
     }
 
-    /// Whether a group has a member here that has not fallen silent.
-    pub fn has_group(&self, group: &StrBytes, now_ms: i64) -> bool {
-        let is_heard = |session: &Session| now_ms - session.until_ms < SILENCE_MS;
-        self.sessions
-            .lock()
-            .iter()
-            .any(|(member, session)| member.group == *group && is_heard(session))
+    /// Whether a group has a member here.
+    pub fn has_group(&self, group: &StrBytes) -> bool {
+        self.sessions.lock().keys().any(|member| member.group == *group)
     }
 
     /// Ends a session, if there is one.
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     fn asked(epoch: i32, added: &[Place]) -> Asked<'_> {
-        Asked { epoch, connection: 1, added, forgotten: &[], has_acks: false, until_ms: 0 }
+        Asked { epoch, connection: 1, added, forgotten: &[], has_acks: false }
     }
 
     #[test]
@@ -215,22 +215,26 @@ mod tests {
         let error = |epoch| sessions.fetch(&member, &asked(epoch, &[])).err();
         assert_eq!(error(1), Some(ErrorCode::ShareSessionNotFound));
         assert_eq!(error(FINAL_EPOCH), Some(ErrorCode::ShareSessionNotFound));
-        assert_eq!(sessions.fetch(&member, &asked(0, &places)).map(|all| all.len()), Ok(2));
+        assert_eq!(
+            sessions.fetch(&member, &asked(0, &places)).map(|places| places.new.len()),
+            Ok(2)
+        );
         assert_eq!(error(2), Some(ErrorCode::InvalidShareSessionEpoch));
         // Each partition has its turn.
-        let first = |epoch| sessions.fetch(&member, &asked(epoch, &[])).unwrap()[0];
+        let first = |epoch| sessions.fetch(&member, &asked(epoch, &[])).unwrap().all[0];
         assert_ne!(first(1), first(2));
         assert_eq!(sessions.acknowledge(&member, 3), Ok(()));
         assert_eq!(sessions.acknowledge(&member, 0), Err(ErrorCode::InvalidShareSessionEpoch));
         let forgetful = Asked { forgotten: &places[..1], ..asked(4, &[]) };
-        assert_eq!(sessions.fetch(&member, &forgetful), Ok(vec![places[1]]));
+        assert_eq!(
+            sessions.fetch(&member, &forgetful),
+            Ok(Places { all: vec![places[1]], new: Vec::new() })
+        );
         let early = Asked { has_acks: true, ..asked(0, &places) };
         assert_eq!(sessions.fetch(&member, &early), Err(ErrorCode::InvalidRequest));
         let other = Member { group: "g".into(), id: "n".into() };
         let full = sessions.fetch(&other, &asked(0, &places));
         assert_eq!(full, Err(ErrorCode::ShareSessionLimitReached));
-        assert!(sessions.has_group(&member.group, SILENCE_MS - 1));
-        assert!(!sessions.has_group(&member.group, SILENCE_MS));
         assert_eq!(sessions.end_all(2), []);
         assert_eq!(sessions.end_all(1), [member]);
     }

@@ -36,6 +36,9 @@ pub struct Part {
     pub state: KeptState,
 }
 
+/// The leader epoch of a state that no leader has read yet.
+pub const UNREAD: i32 = -1;
+
 /// All that is known of a share partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Known {
@@ -55,7 +58,7 @@ impl Known {
         Self {
             snapshot_epoch: 0,
             state_epoch,
-            leader_epoch: 0,
+            leader_epoch: UNREAD,
             start_offset,
             complete_count: 0,
             created_ms: now_ms,

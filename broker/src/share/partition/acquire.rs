@@ -70,6 +70,9 @@ impl SharePartition {
     /// Where the log is to be read for the next member that asks. `None`: there is nothing for it until
     /// somebody acknowledges, or the time of [`SharePartition::next_deadline`] has come.
     pub fn next_offset(&self, now_ms: i64) -> Option<i64> {
+        if self.notes.confirming.is_some() {
+            return None;
+        }
         let mut open = 0;
         for run in self.records.iter() {
             if run.value.state.is_free(now_ms) {

@@ -15,11 +15,13 @@ pub(super) struct Notes {
     in_flight: Option<Vec<(i64, i64)>>,
     /// The start offset that is written down, or is being written.
     start: i64,
+    /// Nothing is handed out before this write, or a later one, is done.
+    pub(super) confirming: Option<u64>,
 }
 
 impl Notes {
     pub(super) fn new(start: i64) -> Self {
-        Self { next: 0, waiting: Vec::new(), in_flight: None, start }
+        Self { next: 0, waiting: Vec::new(), in_flight: None, start, confirming: None }
     }
 
     /// Returns the number of the write that will have it.
@@ -37,6 +39,12 @@ impl SharePartition {
     /// later look at the log would give another one.
     pub fn keep_start(&mut self) {
         self.notes.start = NO_OFFSET;
+    }
+
+    /// Hands nothing out until the coordinator has taken another write.
+    pub fn confirm(&mut self) {
+        self.keep_start();
+        self.notes.confirming = Some(self.notes.next);
     }
 
     /// Whether there is anything that is not written down, or being written.
@@ -85,6 +93,7 @@ impl SharePartition {
                 self.unsettled(first, last, write);
             }
         }
+        self.notes.confirming.take_if(|first| is_written && *first <= write);
         if !is_written {
             // Nobody knows whether it was: it may have moved the start, and what was known behind is gone. So the
             // next write has everything.

@@ -64,3 +64,20 @@ async fn a_pause_outlasts_the_last_member_but_not_a_new_beginning() {
     assert_eq!(Member::new(&node, "c", topic_id).get(2, &[]).await, [(0, 1, 1)]);
     node.stop().await;
 }
+
+/// As after `unsubscribe`, or with a member that is frozen: its session stands.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_is_made_again_begins_anew_though_a_former_member_is_connected() {
+    let (node, client, topic_id) = start(&[]).await;
+    produce(&client, 0..5).await;
+    let mut former = Member::new(&node, "a", topic_id);
+    assert_eq!(former.get(3, &[]).await, [(0, 2, 1)]);
+    assert_eq!(former.say(former.epoch, 0, 1, ACCEPT).await, ErrorCode::None);
+    for question in [Question::Delete, Question::Initialize { state_epoch: 1, start_offset: 0 }] {
+        persister::change(node.broker(), &key(topic_id), &question).await.unwrap();
+    }
+    let mut member = Member::new(&node, "b", topic_id);
+    assert_eq!(member.fetch(9, &[]).await.error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(member.get(9, &[]).await, [(0, 4, 1)]);
+    node.stop().await;
+}
