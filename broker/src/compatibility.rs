@@ -235,7 +235,7 @@ const DIFFERENCES: &[[&str; 3]] = &[
     [
         "A share consumer that closes with records it has not begun with",
         "has used up one of their deliveries, which may have been the last one",
-        "never has one given up",
+        "if it was the last one, they get one more",
     ],
     [
         "`__share_group_state`",

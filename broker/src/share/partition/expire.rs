@@ -6,7 +6,7 @@ use crate::share::runs::Run;
 /// How a member went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Farewell {
-    /// It said so: what it still had it has not begun with.
+    /// It said so: what it still had it may not have begun with.
     Closed,
     /// Its connection is gone, and what it had may be why.
     Lost,
@@ -33,12 +33,11 @@ impl SharePartition {
         let its_own = self.all_that(|state| state.is_with(member));
         for run in &its_own {
             match farewell {
-                Farewell::Lost => self.free(run),
-                Farewell::Closed => {
-                    let allowed = self.settings.deliveries_max.saturating_sub(1);
-                    let deliveries = run.value.deliveries.min(allowed);
-                    self.put_back(run, deliveries);
+                // One more chance, not one each time: programs also close because of a record.
+                Farewell::Closed if run.value.deliveries <= self.settings.deliveries_max => {
+                    self.put_back(run)
                 }
+                Farewell::Closed | Farewell::Lost => self.free(run),
             }
         }
         self.move_start();
@@ -74,7 +73,7 @@ impl SharePartition {
     fn free(&mut self, run: &Run<Record>) {
         let deliveries = run.value.deliveries;
         if deliveries < self.settings.deliveries_max {
-            return self.put_back(run, deliveries);
+            return self.put_back(run);
         }
         let state = self.given_up(Reason::Exhausted).into();
         self.note_given_up(run, Reason::Exhausted, self.settings.has_dead_letters);
@@ -82,8 +81,8 @@ impl SharePartition {
         self.notes.add(run.first, run.last);
     }
 
-    fn put_back(&mut self, run: &Run<Record>, deliveries: i16) {
-        self.records.set(run.first, run.last, Record { deliveries, state: State::FREE });
+    fn put_back(&mut self, run: &Run<Record>) {
+        self.records.set(run.first, run.last, Record { state: State::FREE, ..run.value });
         self.notes.add(run.first, run.last);
     }
 

@@ -133,7 +133,7 @@ fn what_fails_too_often_is_given_up_and_gets_its_last_chance_alone() {
 }
 
 #[test]
-fn who_leaves_politely_costs_no_record_a_chance() {
+fn who_closes_with_a_record_at_its_last_delivery_leaves_it_one_more() {
     let settings = Settings { deliveries_max: 2, ..SETTINGS };
     let mut partition = with_ten(settings);
     partition.on_time(1_000);
@@ -141,7 +141,7 @@ fn who_leaves_politely_costs_no_record_a_chance() {
     assert!(partition.release("a", Farewell::Closed));
     assert_eq!(partition.next_offset(1_000), Some(0));
     partition.acquire(1_000, &asked("a", 10), 0, &[records(0, 9)]);
-    assert!(partition.release("a", Farewell::Lost));
+    assert!(partition.release("a", Farewell::Closed));
     assert_eq!((partition.start(), partition.take_given_up().len()), (10, 1));
 }
 
