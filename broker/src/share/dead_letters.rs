@@ -115,11 +115,17 @@ async fn bury_some(
         let group = leader.group.load_full();
         let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
         let content = if group.copies_dead_letters { content } else { Content::HeadersOnly };
-        let error =
-            match write(broker, leader, topic, &letters(broker, leader, given_up, content)).await {
-                Err(Lost::Refused(error)) if error.is_retriable() => error,
-                done => return done,
-            };
+        let error = match write(
+            broker,
+            leader,
+            topic,
+            &letters(broker, leader, given_up, content, wants_keys(broker, topic)),
+        )
+        .await
+        {
+            Err(Lost::Refused(error)) if error.is_retriable() => error,
+            done => return done,
+        };
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
                 group = %leader.key.group, partition = %leader.partition.topic_partition(), first = given_up.first,
@@ -207,12 +213,20 @@ async fn create(broker: &Broker, topic: &str) -> Result<(), Lost> {
     created.map(|_| ()).map_err(|_| Lost::Refused(ErrorCode::LeaderNotAvailable))
 }
 
+/// A compacted topic refuses the whole batch for one letter without a key.
+fn wants_keys(broker: &Broker, topic: &str) -> bool {
+    let image = broker.image();
+    let policy = image.configs.value(&ConfigResource::topic(topic), "cleanup.policy");
+    policy.is_some_and(|policy| policy.contains("compact"))
+}
+
 /// The dead letters of these records, as a batch.
 fn letters(
     broker: &Broker,
     leader: &ShareLeader,
     given_up: &GivenUp,
     content: Content,
+    wants_keys: bool,
 ) -> bytes::Bytes {
     let source = leader.partition.topic_partition();
     let (partition, deliveries) = (source.partition.to_string(), given_up.deliveries.to_string());
@@ -238,6 +252,8 @@ fn letters(
         let theirs = record.into_iter().flat_map(|record| record.headers);
         let headers: Vec<_> = theirs.chain(own).collect();
         let (key, value) = record.map_or((None, None), |record| (record.key, record.value));
+        let place = wants_keys.then(|| format!("{source}@{offset}"));
+        let key = key.or(place.as_deref().map(str::as_bytes));
         if letters.append(now_ms, key, value, &headers).is_err() {
             tracing::error!(%source, offset, "A record is too large for a dead letter");
         }

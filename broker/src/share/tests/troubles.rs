@@ -21,7 +21,11 @@ async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it
     ])
     .await;
     create(&client, "dlq.t").await;
-    let small = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "1000")];
+    let small = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("max.message.bytes", "1000"),
+        ("cleanup.policy", "compact"),
+    ];
     configure(&client, (2, "dlq.t"), &small).await;
     let mut large = BatchBuilder::new();
     large.append(1_700_000_000_000, None, Some(&[0; 2_000]), &[]).unwrap();
@@ -33,6 +37,7 @@ async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it
     let batch = split_batches(first_letters(&node, "dlq.t").await).next().unwrap().unwrap();
     let letter = batch.view().records().unwrap().next().unwrap().unwrap();
     assert_eq!((letter.value, letter.headers.count()), (None, 6));
+    assert_eq!(letter.key, Some(&b"t-0@0"[..]), "a compacted topic takes none without");
     node.stop().await;
 }
 
