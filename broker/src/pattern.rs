@@ -24,12 +24,18 @@ pub enum PatternError {
     Invalid(#[from] regex::Error),
     #[error("more than {WIDE_CLASSES_MAX} classes beyond ASCII where case is ignored")]
     TooWide,
+    /// RE2 has no such flag, and with it nothing would mean what it seems to.
+    #[error("unrecognized flag")]
+    IgnoresSpaces,
 }
 
 impl Pattern {
     pub fn new(expression: &str) -> Result<Self, PatternError> {
         let translated = translated(expression);
-        if ignores_case(&translated) && wide_classes(&translated) > WIDE_CLASSES_MAX {
+        if has_flag(&translated, 'x') {
+            return Err(PatternError::IgnoresSpaces);
+        }
+        if has_flag(&translated, 'i') && wide_classes(expression) > WIDE_CLASSES_MAX {
             return Err(PatternError::TooWide);
         }
         let whole = format!(r"\A(?:{translated})\z");
@@ -51,14 +57,15 @@ impl PartialEq for Pattern {
     }
 }
 
-fn ignores_case(expression: &str) -> bool {
+fn has_flag(expression: &str, wanted: char) -> bool {
     let mut groups = expression.split("(?").skip(1);
-    groups.any(|group| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i'))
+    groups
+        .any(|group| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == wanted))
 }
 
 /// How many classes may reach far beyond ASCII, at most.
 fn wide_classes(expression: &str) -> usize {
-    let marks = [r"\p", r"\P", r"\x{", r"\u", r"\U", "[^", "[:^"];
+    let marks = [r"\p", r"\P", r"\x{", r"\u", r"\U", r"\D", r"\S", r"\W", "[:^"];
     let ranges = expression.split('-').filter(|end| end.starts_with(|c: char| !c.is_ascii()));
     ranges.count() + marks.iter().map(|mark| expression.matches(mark).count()).sum::<usize>()
 }
@@ -112,6 +119,8 @@ fn escaped(out: &mut String, rest: &mut Peekable<Chars<'_>>, c: char) {
         'S' => out.push_str(r"[^\t\n\f\r ]"),
         // Any punctuation stands for itself then.
         '_' | '<' | '>' => out.push(c),
+        // So that it is not taken for the beginning of flags.
+        '(' => out.push_str(r"\x28"),
         _ => out.extend(['\\', c]),
     }
     // The braces of `\p{Greek}` and `\x{41}` are no repetition.
@@ -157,7 +166,7 @@ fn class(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
 /// A part of a class; whether it is one character, which may begin a range.
 fn class_item(out: &mut String, rest: &mut Peekable<Chars<'_>>, first: char) -> bool {
     match first {
-        '[' if rest.peek() == Some(&':') => {
+        '[' if begins_named_class(rest.clone()) => {
             out.push('[');
             copy_through(out, rest, ']');
             return false;
@@ -173,6 +182,13 @@ fn class_item(out: &mut String, rest: &mut Peekable<Chars<'_>>, first: char) -> 
         _ => out.push(first),
     }
     true
+}
+
+/// Whether `[` begins `[:alpha:]` or `[:^alpha:]`.
+fn begins_named_class(rest: Peekable<Chars<'_>>) -> bool {
+    let ahead: String = rest.take(12).collect();
+    let name = ahead.strip_prefix(':').and_then(|ahead| ahead.split_once(":]"));
+    name.is_some_and(|(name, _)| name.bytes().all(|b| b == b'^' || b.is_ascii_lowercase()))
 }
 
 /// Whether `{` begins `{2}`, `{2,}` or `{2,3}`.
@@ -203,6 +219,8 @@ mod tests {
             ("[^]a]", &["b", "\n"], &["]", "a"]),
             (r"[\d-x]", &["7", "-", "x"], &["w"]),
             ("[[:alpha:]_]+", &["a_b"], &["a1"]),
+            ("[[:a[b]", &["[", ":", "b"], &["c"]),
+            (r"\(?x", &["(x", "x"], &["("]),
             ("a{", &["a{"], &["a"]),
             ("a}", &["a}"], &["a"]),
             ("x{,3}", &["x{,3}"], &["xx"]),
@@ -231,7 +249,7 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused() {
         let nonsense =
-            ["{2}", r"\1", "(", "a)(b", "[z-a]", "(?=a)", r"a\", r"\Z", r"\h", "[a", "*"];
+            ["{2}", r"\1", "(", "a)(b", "[z-a]", "(?=a)", r"a\", r"\Z", r"\h", "[a", "*", "(?ix)a"];
         for expression in nonsense {
             assert!(Pattern::new(expression).is_err(), "{expression}");
         }
@@ -246,6 +264,6 @@ mod tests {
             assert!(matches!(Pattern::new(&format!("(?si){many}")), Err(PatternError::TooWide)));
             assert!(Pattern::new(&many).is_ok());
         }
-        assert!(Pattern::new(&format!("(?i){}", r"[a-z]\d".repeat(100))).is_ok());
+        assert!(Pattern::new(&format!("(?i){}", r"[a-z]\d[^.]".repeat(100))).is_ok());
     }
 }
