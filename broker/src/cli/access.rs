@@ -230,3 +230,17 @@ impl fmt::Debug for Access {
         shown.finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_node_of_ours_whoever_is_at_the_usual_address_is_asked() {
+        let proc = tempfile::tempdir().unwrap();
+        let kafka = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let usual = kafka.local_addr().unwrap().to_string();
+        assert_eq!(unnamed(proc.path(), &usual).unwrap()[0].address, usual);
+        assert!(unnamed(proc.path(), "127.0.0.1:1").unwrap_err().contains("--bootstrap"));
+    }
+}
