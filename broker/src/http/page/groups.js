@@ -132,7 +132,7 @@ export async function group({ main, session, signal, failed }, name) {
       h("div", { class: "tiles" },
         h("div", { class: "panel tile" }, h("span", { class: "quiet" }, "Lag"), h("strong", {}, lagOf(lag) || "none"), chart(lags, `Lag in the last ${duration((past.at(-1).at - past[0].at) / 1000)}`, HISTORY),
           h("span", { class: "quiet" }, trend(past))),
-        h("div", { class: "panel tile" }, h("span", { class: "quiet" }, "State"), h("strong", {}, said.state), h("span", { class: "quiet" }, count(said.members.length, "member")))),
+        h("div", { class: "panel tile" }, h("span", { class: "quiet" }, said.type ? `State of the ${said.type} group` : "State"), h("strong", {}, said.state), h("span", { class: "quiet" }, count(said.members.length, "member")))),
       h("h2", {}, "Partitions"),
       h("div", { class: "panel table" }, h("table", {},
         h("thead", {}, h("tr", {}, heads.map(([label, kind]) => h("th", { class: kind }, label)))),
