@@ -67,7 +67,8 @@ public final class Queue {
     }
 
     private static void send(String topic, int from, int to) {
-        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "linger.ms", 20);
+        // Batches go when they are full or the producer closes, however slow the machine is.
+        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "linger.ms", 60_000);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             for (int value = from; value < to; value++) {
                 producer.send(new ProducerRecord<>(topic, String.valueOf(value)));

@@ -1,11 +1,13 @@
 //! Steps that many scenarios share: topics, records, coordinators.
 
 use super::Session;
-use protocol_codec::messages::{heartbeat, join_group, list_offsets};
+use protocol_codec::messages::{
+    heartbeat, join_group, list_offsets, read_share_group_state_summary as summary,
+};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, Uuid};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{OF_GROUP, OF_SHARE, eventually, settled, wait_for_coordinator};
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
 
@@ -92,8 +94,21 @@ impl Session {
                 member_id: "stranger".into(),
                 ..Default::default()
             };
-            let _ = settled(|| self.client.call(4, &stranger).error_code);
+            // While it loads, it tells everybody that all is well.
+            let refused = eventually(|| {
+                (settled(|| self.client.call(4, &stranger).error_code) != 0).then_some(())
+            });
+            assert!(refused.is_some(), "the coordinator of {group}-{number} never loads");
         }
+    }
+
+    /// Waits until the coordinator of what a share group has of partition 0 has loaded.
+    pub(crate) fn wait_for_share_coordinator(&mut self, group: &str, topic_id: Uuid) {
+        wait_for_coordinator(&mut self.client, OF_SHARE, &format!("{group}:{topic_id}:0"));
+        let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: 0 }];
+        let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
+        let request = summary::Request { group_id: group.into(), topics };
+        let _ = settled(|| self.client.call(1, &request).results[0].partitions[0].error_code);
     }
 
     /// Beats as a member until the group rebalances, then joins again.

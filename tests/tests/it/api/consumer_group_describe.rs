@@ -9,6 +9,7 @@ use tests::member::Member;
 use tests::topics::create_topic;
 
 use super::consumer_group_heartbeat::{known_topic, settle};
+use super::describe_groups::until_known;
 use super::join_group::{join, request as join_request};
 use crate::against::wire;
 
@@ -21,6 +22,7 @@ fn members_with_what_they_have_and_get() {
         let mut one = Member::new("described", "one", "described-topic");
         settle(&mut session.client, &mut [&mut one], &[2]);
         let _ = join(session, 3, &join_request("described-classic", "", &["range"]));
+        until_known(session, "described-classic");
         let names = ["described", "described-classic", "described-missing"];
         for version in 0..=1 {
             let group_ids = names.iter().map(|name| (*name).into()).collect();

@@ -30,6 +30,8 @@ pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &
 /// begun before is an epoch ahead.
 pub(super) fn known_topic(session: &mut Session, topic: &str, partitions: i32) -> Uuid {
     let topic_id = session.topic(topic, partitions);
+    // They are told one after the other, and all of them before the next topic is served.
+    session.settle();
     let group = format!("{topic}-known");
     session.wait_for_coordinator(&group);
     let mut first = Member::new(&group, "first", topic);

@@ -12,7 +12,8 @@ pub(super) fn subscribe(client: &mut Client, instance: Uuid) -> Response {
 
 #[test]
 fn clients_are_asked_for_what_operators_want() {
-    let broker = Node::new().start();
+    let node = Node::new();
+    let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap()).named("by-hand");
 
     let told = subscribe(&mut client, Uuid::default());

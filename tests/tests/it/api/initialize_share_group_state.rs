@@ -8,15 +8,13 @@ use protocol_codec::messages::{
     read_share_group_state as read, read_share_group_state_summary as summary,
     write_share_group_state as write,
 };
-use tests::coordinator::{OF_SHARE, wait_for_coordinator};
 
 #[test]
 fn a_share_partition_lives_as_in_kafka() {
     wire(|session| {
         let topic_id = known_topic(session, "share-state", 1);
         let group_id = || "share-state".into();
-        let key = format!("share-state:{topic_id}:0");
-        wait_for_coordinator(&mut session.client, OF_SHARE, &key);
+        session.wait_for_share_coordinator("share-state", topic_id);
         let read = |leader_epoch| {
             let partitions = vec![read::PartitionData { partition: 0, leader_epoch }];
             let topics = vec![read::ReadStateData { topic_id, partitions }];

@@ -9,7 +9,12 @@ fn topics_and_brokers_are_listed() {
         let _ = session.topic("resources", 1);
         for types in [vec![], vec![2], vec![4], vec![2, 4], vec![16], vec![32], vec![99]] {
             let answer = session.client.call(1, &Request { resource_types: types.clone() });
-            let ours = |name: &str, kind| name == "resources" || kind != 2;
+            // Other scenarios have topics, and share groups with configs.
+            let ours = |name: &str, kind| match kind {
+                2 => name == "resources",
+                32 => !name.starts_with("share-") && !name.starts_with("queue-"),
+                _ => true,
+            };
             let mut listed: Vec<_> = answer
                 .config_resources
                 .iter()

@@ -1,5 +1,6 @@
 //! ListGroups: with filters by state and type.
 
+use super::describe_groups::until_known;
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as commit;
 use crate::against::wire;
@@ -12,6 +13,7 @@ fn filters_select() {
         let id = session.topic("list-groups", 1);
         let _ = session.client.call(7, &commit(7, "list-empty", "list-groups", id, 0, 5));
         let _ = join(session, 5, &join_request("list-waiting", "", &["range"]));
+        until_known(session, "list-waiting");
         for version in 0..=5 {
             let filters: &[(&[&str], &[&str])] = match version {
                 0..=3 => &[(&[], &[])],

@@ -6,14 +6,12 @@ use crate::against::wire;
 use protocol_codec::messages::read_share_group_state_summary::{
     PartitionData, ReadStateSummaryData, Request,
 };
-use tests::coordinator::{OF_SHARE, wait_for_coordinator};
 
 #[test]
 fn a_group_that_has_not_begun_is_nowhere() {
     wire(|session| {
         let topic_id = known_topic(session, "share-summary", 1);
-        let key = format!("share-summary:{topic_id}:0");
-        wait_for_coordinator(&mut session.client, OF_SHARE, &key);
+        session.wait_for_share_coordinator("share-summary", topic_id);
         let partitions = vec![PartitionData { partition: 0, leader_epoch: 0 }];
         let topics = vec![ReadStateSummaryData { topic_id, partitions }];
         let _ = session.ask(1, &Request { group_id: "share-summary".into(), topics });

@@ -7,15 +7,17 @@ use crate::against::wire;
 use protocol_codec::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, Request,
 };
+use tests::share_member::begin_at_start;
 
 #[test]
 fn records_are_accepted_released_and_rejected_as_in_kafka() {
     wire(|session| {
+        // Before the topic: who knows that, knows this.
+        begin_at_start(&mut session.client, "share-said");
         let topic_id = known_topic(session, "share-said", 1);
         let member = ("share-said", "AAAAAAAAAAAAAAAAAAAAAQ");
         let _ = join(session, member.0, member.1, "share-said");
         let _ = session.client.call(2, &fetch(member.0, member.1, 0, topic_id));
-        session.settle();
         session.produce("share-said", 0, &["a", "b", "c", "d", "e", "f"]);
         let (mut epoch, _) = get(session, member, 1, topic_id);
         let said: [(i64, i64, &[i8]); 9] = [

@@ -8,6 +8,7 @@ use protocol_codec::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
 };
 use tests::coordinator::eventually;
+use tests::share_member::begin_at_start;
 
 /// A fetch of one partition, without waiting.
 pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Request {
@@ -66,16 +67,16 @@ fn sessions_are_numbered_as_in_kafka() {
 #[test]
 fn what_a_member_gets_no_other_gets() {
     wire(|session| {
+        // Before the topic: who knows that, knows this.
+        begin_at_start(&mut session.client, "share-fetched");
         let topic_id = known_topic(session, "share-fetched", 1);
         let (one, two) = (
             ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAQ"),
             ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAg"),
         );
         let _ = join(session, one.0, one.1, "share-fetched");
-        // The group begins at the end of the partition, as soon as somebody fetches.
         let first = fetch(one.0, one.1, 0, topic_id);
         let _ = session.client.call(2, &first);
-        session.settle();
         session.produce("share-fetched", 0, &["a", "b", "c"]);
         let (_, got) = get(session, one, 1, topic_id);
         session.note("the first member", &(got.error_code, got.acquired_records));

@@ -60,10 +60,10 @@ fn what_no_share_group_takes_is_refused_as_in_kafka() {
 #[test]
 fn members_have_the_same_partition_and_go() {
     wire(|session| {
-        let _ = known_topic(session, "shared", 1);
+        let _ = known_topic(session, "share-members", 1);
         let (group, one, two) = ("share-members", "one", "two");
-        let epoch = join(session, group, one, "shared");
-        let _ = join(session, group, two, "shared");
+        let epoch = join(session, group, one, "share-members");
+        let _ = join(session, group, two, "share-members");
         for (member, epoch) in [(one, epoch + 100), (two, -1), (two, -1), ("three", 1), (one, -1)] {
             let answer = session.client.call(1, &request(group, member, epoch, None));
             session.note(member, &(answer.error_code, answer.member_epoch));

@@ -3,6 +3,7 @@
 use protocol_codec::messages::streams_group_describe::Request;
 
 use super::consumer_group_heartbeat::known_topic;
+use super::describe_groups::until_known;
 use super::join_group::{join, request as join_request};
 use super::streams_group_heartbeat::{joining, work};
 use crate::against::wire;
@@ -14,6 +15,7 @@ fn groups_with_their_topology_and_those_that_are_none() {
         let _ = known_topic(session, "streams-shown", 2);
         let _ = work(&mut session.client, &joining("streams-shown", "one", "streams-shown"));
         let _ = join(session, 5, &join_request("streams-classic", "", &["range"]));
+        until_known(session, "streams-classic");
         for group in ["streams-classic", "streams-missing"] {
             let request = Request { group_ids: vec![group.into()], ..Request::default() };
             let _ = session.ask(1, &request);

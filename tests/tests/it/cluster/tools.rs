@@ -7,7 +7,7 @@ use protocol_codec::messages::alter_partition_reassignments::{
 };
 use tempfile::TempDir;
 use tests::client::Client;
-use tests::cluster::{Cluster, NODES};
+use tests::cluster::{Cluster, NODES, wait_until};
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::tool::{Answer, command, output_of, run, run_with_input};
@@ -54,6 +54,11 @@ impl Operator {
         };
         let of_brokers = NODES.map(|id| count(&format!("--broker {id}")));
         (count(&format!("--topic {TOPIC}")), of_brokers.iter().sum())
+    }
+
+    /// Each node hears of them in its own time.
+    fn wait_for_limits(&self, limits: (usize, usize)) {
+        wait_until(&format!("{limits:?} limits"), || (self.limits() == limits).then_some(()));
     }
 
     /// The replicas of the topic's partitions.
@@ -154,7 +159,7 @@ fn partitions_move(operator: &mut Operator) {
     operator.cluster.wait_until_whole();
     let said = operator.reassign(&format!("--verify {file}"), &wanted);
     assert!(said.contains(&format!("Reassignment of partition {TOPIC}-0 is completed.")), "{said}");
-    assert_eq!(operator.limits(), (0, 0), "{said}");
+    operator.wait_for_limits((0, 0));
 
     operator.cluster.kill(3);
     operator.cluster.wait_until_missed(3);
@@ -197,22 +202,26 @@ fn the_quorum_is_described(operator: &Operator) {
 }
 
 fn the_same_without_java(operator: &Operator) {
-    let quorum = operator.barnabas("quorum");
+    let quorum = wait_until("no voter is behind", || {
+        Some(operator.barnabas("quorum")).filter(|said| said.matches("follows").count() == 2)
+    });
     let leader = operator.cluster.active_controller(-1);
     assert!(quorum.contains(&format!("Led by node {leader} ")), "{quorum}");
-    assert_eq!(quorum.matches("follows").count(), 2, "{quorum}");
 
     let _ = operator.barnabas(&format!("reassign {TOPIC} --replicas 2 --yes --wait"));
-    assert!(operator.replicas().iter().all(|one| one.len() == 2), "{:?}", operator.replicas());
+    wait_until("node 1 knows of two replicas each", || {
+        operator.replicas().iter().all(|one| one.len() == 2).then_some(())
+    });
     let said = operator.barnabas("drain 3 --yes --throttle 50M");
     assert!(said.contains("Node 3 can be stopped."), "{said}");
     assert!(operator.replicas().iter().all(|one| !one.contains(&3)), "{:?}", operator.replicas());
-    assert_eq!(operator.limits(), (0, 0));
+    operator.wait_for_limits((0, 0));
     let said = operator.barnabas(&format!("reassign {TOPIC} --brokers all --yes --throttle 50M"));
     assert!(said.contains("--throttle none"), "{said}");
-    assert_eq!(operator.limits(), (2, 6), "what it has to copy concerns all brokers");
+    // What it has to copy concerns all brokers.
+    operator.wait_for_limits((2, 6));
     let _ = operator.barnabas(&format!("reassign {TOPIC} --wait --throttle none"));
-    assert_eq!(operator.limits(), (0, 0));
+    operator.wait_for_limits((0, 0));
     let replicas = operator.replicas();
     for id in NODES {
         let holds = replicas.iter().filter(|one| one.contains(&id)).count();

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 
@@ -35,12 +36,20 @@ fn who_may_do_what_is_said_shown_and_taken_back() {
             "acl check --user ops-alice --operation Read --topic ops-orders",
             "acl remove --user ops-alice --operation Describe",
             "acl remove --user ops-alice --topic ops-orders --operation Describe --yes",
-            "acl remove --user ops-alice --yes",
-            "acl remove --user ops-alice --yes",
-            "acl remove --yes",
         ] {
             note(&mut said, bootstrap, words);
         }
+        // Kafka's broker hears of a removal after who asked for it.
+        let until_gone = |words: &str, text: &str| {
+            wait_until(&format!("no {text} in what {words} says"), || {
+                (!ask(bootstrap, words).ok().to_lowercase().contains(text)).then_some(())
+            });
+        };
+        until_gone("acl list --user ops-alice --topic ops-orders", "describe");
+        note(&mut said, bootstrap, "acl remove --user ops-alice --yes");
+        until_gone("acl list --user ops-alice", "ops-alice");
+        note(&mut said, bootstrap, "acl remove --user ops-alice --yes");
+        note(&mut said, bootstrap, "acl remove --yes");
         said
     });
 }

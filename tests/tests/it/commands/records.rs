@@ -160,7 +160,7 @@ fn who_follows_a_topic_outlasts_its_broker() {
     let bootstrap = broker.bootstrap();
     let _ = run(&bootstrap, &["produce", "t"], "one\n").ok();
     let mut command = Command::new(barnabas_binary());
-    command.args(["consume", "t", "-f", "--timeout", "500", "-b", &bootstrap]);
+    command.args(["consume", "t", "-f", "--timeout", "3000", "-b", &bootstrap]);
     let mut reader = Process::start("consume", &mut command);
     let _ = reader.wait_for_line("one");
     broker.stop();

@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 
+use rustix::io::ioctl_fionread;
 use rustix::process::{Pid, Signal, kill_process};
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
@@ -78,6 +79,9 @@ fn share(bootstrap: &str, work: &[String]) {
 fn end_unread(bootstrap: &str, work: &[String]) {
     let mut stuck = join(bootstrap, "work -g stuck -f");
     let _ = ask_until(bootstrap, "group describe stuck", "work:0");
+    wait_until("records in the pipe", || {
+        (ioctl_fionread(stuck.stdout.as_ref().unwrap()).unwrap() > 0).then_some(())
+    });
     interrupt(&mut stuck);
     let mut written = String::new();
     let _ = stuck.stdout.take().unwrap().read_to_string(&mut written).unwrap();

@@ -4,14 +4,14 @@ use super::caller::Own;
 use super::rows::Row;
 use broker::dispatch::Question;
 use broker::security::{CLUSTER_NAME, ResourceType};
-use protocol_codec::StrBytes;
 use protocol_codec::messages::{
     create_acls, create_topics, describe_groups, describe_transactions, init_producer_id,
 };
+use protocol_codec::{StrBytes, Uuid};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, OF_TRANSACTION, settled, wait_for_coordinator};
+use tests::coordinator::{OF_GROUP, OF_SHARE, OF_TRANSACTION, settled, wait_for_coordinator};
 use tests::transactions::Producer;
 
 const ALL: i8 = 2;
@@ -109,6 +109,8 @@ pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
     let created = operator.call(7, &create_topics::Request { topics, ..Default::default() });
     let init = init_producer_id::Request { transactional_id: None, ..Default::default() };
     let _ = settled(|| operator.call(4, &init).error_code);
+    // Or the first who asks has its topic made, which the next ones see or not.
+    wait_for_coordinator(&mut operator, OF_SHARE, &format!("any:{}:0", Uuid::ONE));
     for who in &*everybody {
         wait_for_coordinator(&mut operator, OF_GROUP, &who.own.group);
         wait_for_coordinator(&mut operator, OF_TRANSACTION, &who.own.transactional_id);
