@@ -62,16 +62,12 @@ async fn describe(
     let mut described = Vec::with_capacity(topics.len());
     for DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } in topics {
         let topic = Resource::Topic(&topic_name);
-        if is_all && !broker.shows(context, Operation::Describe, topic) {
-            continue;
-        }
         let image = broker.image();
         let known = image.topics.by_name(&topic_name);
-        let error = if !broker.allows(context, Operation::Describe, topic) {
-            Some(topic.denied())
-        } else {
-            known.is_none().then_some(ErrorCode::UnknownTopicOrPartition)
-        };
+        if is_all && (known.is_none() || !broker.shows(context, Operation::Describe, topic)) {
+            continue;
+        }
+        let error = (!broker.allows(context, Operation::Describe, topic)).then(|| topic.denied());
         let topic_id = known.filter(|_| error.is_none()).map(|topic| topic.id).unwrap_or_default();
         let mut told = Vec::with_capacity(partitions.len());
         for partition in partitions {

@@ -78,9 +78,15 @@ async fn ask(broker: &Broker, key: &ShareKey, question: &Question) -> Result<Sai
     }
 }
 
-/// A coordinator may have yet to hear of a new topic that is known here.
+/// A coordinator may have yet to hear of a new partition that is known here.
 fn passes_for(broker: &Broker, key: &ShareKey, refusal: Refusal) -> bool {
-    let is_known = || broker.image().topics.by_id(&key.topic_id).is_some();
+    let is_known = || {
+        broker
+            .image()
+            .topics
+            .by_id(&key.topic_id)
+            .is_some_and(|topic| topic.partition(key.partition).is_some())
+    };
     passes(refusal.error) || refusal.error == ErrorCode::UnknownTopicOrPartition && is_known()
 }
 

@@ -38,6 +38,14 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         };
         let _ = session.ask(1, &show("share-nobody"));
         let _ = session.ask(1, &show(group));
+        let mut absent = show(group);
+        let topic = describe::DescribeShareGroupOffsetsRequestTopic {
+            topic_name: "share-no-topic".into(),
+            partitions: vec![0],
+        };
+        absent.groups[0].topics = Some(vec![topic]);
+        let told = session.client.call(1, &absent).groups[0].topics[0].partitions.remove(0);
+        session.note("a topic that is not there", &(told.error_code, told.start_offset));
         let refused = session.client.call(0, &change(1)).error_code;
         session
             .note("while it has members", &(refused, session.connect().call(0, &end()).error_code));
