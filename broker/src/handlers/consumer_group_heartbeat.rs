@@ -20,7 +20,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     if let Err(error) = admitted {
         return Response { error_code: error.into(), ..Response::default() };
     }
-    if context.api_version < VERSION_OWN_MEMBER_ID && request.member_id.is_empty() {
+    let is_new = request.member_epoch == 0 && request.member_id.is_empty();
+    if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
         request.member_id = random_suffix();
     }
     if request.instance_id.is_some() {

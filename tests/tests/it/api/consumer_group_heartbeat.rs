@@ -64,6 +64,7 @@ fn what_no_group_takes() {
         ] {
             let _ = session.ask(1, &request);
         }
+        let _ = session.ask(0, &Request { member_id: "".into(), ..of(-1) });
         for pattern in ["(", "[z-a]", "(?=a)"] {
             let answer =
                 session.client.call(1, &Member::matching("beat-bad", "m", pattern).request());
