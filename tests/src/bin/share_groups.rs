@@ -2,7 +2,7 @@
 //! machine, interleaved, in one table.
 //!
 //! `cargo run --profile dist -p tests --bin share_groups -- [rounds] [barnabas|kafka] [raw|java]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. The records, of 100 bytes, are there before
+//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. The records are there before
 //! the members come. These fetch as Java's share consumer does by default: up to 500 records at a time, which they
 //! accept with the next fetch. The raw members cost little themselves; Java's take most of the machine. At the end:
 //! how late a released record comes after its pause, which Kafka does not have.
