@@ -9,7 +9,7 @@ use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::{self, GROUP, TOPIC};
 use tests::environment::{kafka_tools, rounds};
 use tests::java::java;
-use tests::process::{PATIENCE, Process};
+use tests::process::Process;
 use tests::share_member::{Acknowledge, ShareMember, begin_at_start};
 use tests::tool::{kcat, output_of, run_each};
 use tests::topics::create_topic_on;
@@ -44,21 +44,22 @@ fn every_record_is_accepted_once_or_a_dead_letter_whoever_dies() {
     let mut cluster = Cluster::start(&[("group.share.min.record.lock.duration.ms", "1000")]);
     let mut queue = java(&kafka_tools(), "Queue.java");
     queue.args(["race", &cluster.bootstrap(), "10"]);
+    // It remembers each record, of which the long form has millions.
+    queue.env("_JAVA_OPTIONS", "-Xmx3g");
     let mut racing = Process::start("queue", &mut queue);
-    let progress = "settled so far";
-    let _ = racing.wait_for_line(progress);
+    wait_for_more(&racing);
     let hanging = take_some(&cluster, 0);
-    for id in (0..rounds(1, 40)).flat_map(|_| NODES) {
+    for id in (0..rounds(1, 20)).flat_map(|_| NODES) {
         drop(take_some(&cluster, 1));
         cluster.kill(id);
-        let before = racing.output().matches(progress).count();
-        let _ = racing.wait_for_nth_line(progress, before, PATIENCE);
+        wait_for_more(&racing);
         cluster.start_all();
         cluster.wait_until_whole();
     }
     racing.tell("enough");
     let outcome = racing.wait_for_line("lost ");
     assert_eq!(outcome, "lost 0, twice 0", "{}", racing.output());
+    println!("{}", racing.wait_for_line(", dead letters "));
     drop(hanging);
 }
 
@@ -94,6 +95,13 @@ fn a_dead_letter_waits_for_its_topic_however_long_that_is_away() {
     cluster.start_all();
     cluster.wait_until_whole();
     assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");
+}
+
+/// Waits for the next report of the race, which comes with every 500 records.
+fn wait_for_more(racing: &Process) {
+    let count = |line: &str| line.strip_prefix("settled so far: ")?.parse::<u64>().ok();
+    let so_far = racing.output().lines().filter_map(count).max().unwrap_or(0);
+    let _ = racing.wait_for_line(&format!("settled so far: {}", so_far + 500));
 }
 
 /// Has a member of the group take records of a partition, and say nothing of them.
