@@ -26,6 +26,9 @@ use crate::group::order::Order;
 
 const SESSION_MS: i64 = 45_000;
 
+/// Longer than any history. Who overruns it is put out within its session, as in Kafka, and cannot know.
+const REBALANCE_MS: i32 = 86_400_000;
+
 /// A client as Java's behaves.
 #[derive(Debug, Default)]
 struct Consumer {
@@ -208,7 +211,7 @@ impl World {
             group_id: "g".into(),
             member_id: format!("m{}", who % count).into(),
             member_epoch,
-            rebalance_timeout_ms: if is_full { 60_000 } else { -1 },
+            rebalance_timeout_ms: if is_full { REBALANCE_MS } else { -1 },
             subscribed_topic_names: is_full.then(|| vec![StrBytes::from("t")]),
             topic_partitions: owned,
             ..Request::default()

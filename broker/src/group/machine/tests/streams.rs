@@ -30,6 +30,9 @@ use crate::group::{GroupConfig, StreamsConfig};
 
 const SESSION_MS: i64 = 45_000;
 
+/// Longer than any history. Who overruns it is put out within its session, as in Kafka, and cannot know.
+const REBALANCE_MS: i32 = 86_400_000;
+
 #[derive(Debug, Default)]
 struct Member {
     epoch: i32,
@@ -178,7 +181,7 @@ impl World {
             group_id: "g".into(),
             member_id: format!("m{who}").into(),
             member_epoch,
-            rebalance_timeout_ms: if joins { 60_000 } else { -1 },
+            rebalance_timeout_ms: if joins { REBALANCE_MS } else { -1 },
             process_id: Some(format!("process-{}", who / 2).into()),
             topology: joins.then(topology),
             user_endpoint: member.port.map(|port| Endpoint { host: "here".into(), port }),
