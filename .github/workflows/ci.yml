@@ -19,6 +19,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        suite: [default, ecosystem]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # As root on Debian, so `./test` installs what it needs. It mounts disks of its own to cut their
@@ -31,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6.0.2
       - run: rustup component add rustfmt clippy
-      - run: ./test
+      - run: ./test ${{ matrix.suite }}
 
   fuzz:
     if: github.event_name == 'schedule'

@@ -38,26 +38,26 @@ fn beside_this_test() -> PathBuf {
 /// Class path of Kafka's broker 4.4.0 (message classes, storage, the broker itself).
 #[must_use]
 pub fn kafka_libs() -> String {
-    class_path("kafka-libs")
+    class_path("libs")
 }
 
 /// Class path of Kafka's command line tools.
 #[must_use]
 pub fn kafka_tools() -> String {
-    class_path("kafka-tools")
+    class_path("tools")
 }
 
 /// Class path of Apache Flink with its connector for Kafka.
 #[must_use]
 pub fn flink() -> String {
-    class_path("kafka-flink")
+    class_path("flink")
 }
 
 fn class_path(set: &str) -> String {
-    let dir = target().join(set);
+    let dir = target().join(format!("kafka-{set}"));
     assert!(
         dir.join(".complete").is_file(),
-        "{} is missing: run tests/java/fetch-jars",
+        "{} is missing: run tests/java/fetch-jars {set}",
         dir.display()
     );
     format!("{}/*", dir.display())

@@ -11,7 +11,7 @@ use tests::environment::workspace;
 use tests::tool::output_of;
 
 /// Lets the client converse with both brokers about a topic with its name.
-fn converse(client: &str) {
+pub(crate) fn converse(client: &str) {
     both(|bootstrap| {
         let mut command = Command::new(workspace().join("tests/clients/run"));
         output_of(command.args([client, bootstrap, client]), "").ok()
@@ -30,10 +30,8 @@ macro_rules! clients {
 clients! {
     aiokafka: "aiokafka";
     confluent_kafka: "confluent-kafka";
-    confluent_kafka_old: "confluent-kafka-old";
     franz_go: "franz-go";
     java: "java";
-    java_old: "java-old";
     kafka_go: "kafka-go";
     kafka_python: "kafka-python";
     kafkajs: "kafkajs";

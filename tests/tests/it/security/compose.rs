@@ -1,5 +1,5 @@
 //! The nodes of `docker-compose.secure.yml`, with exactly the environment that it gives them, in a network in
-//! which they have their names; what needs an engine is in `container.rs`.
+//! which they have their names; what needs an engine is in `ecosystem/container.rs`.
 
 use std::collections::BTreeMap;
 use std::fs;

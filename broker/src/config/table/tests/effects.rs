@@ -99,7 +99,7 @@ const SHOWN: &[(&str, &str, &str)] = &[
      "tests/tests/it/security/sasl.rs", "strangers_may_not_send_much"),
     ("listeners", "tests/tests/it/startup.rs", "a_port_in_use_is_named"),
     ("inter.broker.listener.name",
-     "tests/tests/it/container.rs", "the_compose_file_serves_host_and_containers_without_any_one_node"),
+     "tests/tests/it/ecosystem/container.rs", "the_compose_file_serves_host_and_containers_without_any_one_node"),
     ("node.id", "tests/tests/it/startup.rs", "another_nodes_directory_is_refused"),
     ("barnabas.log.format", "tests/tests/it/startup.rs", "refusals_are_json_where_the_log_is"),
     ("barnabas.http.listeners", "tests/tests/it/startup.rs", "metrics_are_served_when_asked_for"),
