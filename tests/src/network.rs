@@ -16,6 +16,12 @@ use crate::tool::output_of;
 /// Where clients are.
 const CLIENTS: i32 = 254;
 
+/// A gateway that does not exist, so packets routed through it are lost without an error.
+const BLACK_HOLE: i32 = 253;
+
+/// The routing table that sends everything to [`BLACK_HOLE`].
+const BLACK_HOLE_TABLE: i32 = 7;
+
 /// What a slow link lets through: a modem's rate, and a queue in which a packet waits long.
 const SLOW: &str = "root tbf rate 2mbit burst 16kb latency 400ms";
 
@@ -90,10 +96,31 @@ impl Network {
     /// What one node sends to another is lost from now on. What comes back is not.
     pub fn silence(&self, from: i32, to: i32) {
         let to = host(to);
-        // An address that nobody on the bridge has.
-        let nobody = mac(CLIENTS - 1);
+        let nobody = mac(BLACK_HOLE);
         self.node(from)
             .run(&format!("ip neigh replace {to} lladdr {nobody} dev eth0 nud permanent"));
+    }
+
+    /// Drops all traffic between a node and the other nodes. Clients still reach it.
+    /// [`Network::mend`] on this node ends the fault.
+    pub fn isolate(&self, number: i32) {
+        let others = (1..).take(self.nodes.len()).filter(|other| *other != number);
+        // TCP needs both directions, so dropping what this node sends is enough.
+        others.for_each(|other| self.silence(number, other));
+    }
+
+    /// Drops what node `from` sends to one listener, given as `host:port`, on new and established
+    /// connections. [`Network::mend`] on `from` ends the fault.
+    ///
+    /// # Panics
+    /// When the address has no port.
+    pub fn block_listener(&self, from: i32, address: &str) {
+        let (to, port) = address.rsplit_once(':').expect("host:port");
+        let (gateway, nobody, table) = (host(BLACK_HOLE), mac(BLACK_HOLE), BLACK_HOLE_TABLE);
+        let node = self.node(from);
+        node.run(&format!("ip neigh replace {gateway} lladdr {nobody} dev eth0 nud permanent"));
+        node.run(&format!("ip route replace default via {gateway} table {table}"));
+        node.run(&format!("ip rule add to {to} ipproto tcp dport {port} table {table}"));
     }
 
     /// Makes everything that a node sends crawl.
@@ -105,6 +132,7 @@ impl Network {
     pub fn mend(&self, number: i32) {
         ip(&format!("link set node{number} master bridge"));
         let node = self.node(number);
+        node.run(&format!("ip rule flush table {BLACK_HOLE_TABLE}"));
         node.run("ip neigh flush dev eth0 nud permanent");
         node.run("tc qdisc replace dev eth0 root pfifo");
     }
