@@ -172,9 +172,14 @@ impl SyncQueue {
         }
     }
 
+    /// Returns whether [`SyncQueue::run_pending`] has work to do.
+    pub fn has_pending(&self) -> bool {
+        let queue = self.shared.queue.lock();
+        !(queue.wanted.is_empty() && queue.files.is_empty() && queue.settling.is_empty())
+    }
+
     /// What is queued is not done, as when a process dies. Queue and logs hold each other until then.
-    #[cfg(test)]
-    pub(crate) fn abandon(&self) {
+    pub fn abandon(&self) {
         let Queue { wanted, files, settling, .. } = std::mem::take(&mut *self.shared.queue.lock());
         drop((wanted, files, settling));
     }

@@ -133,7 +133,8 @@ impl Change {
 impl File for MemFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let position = position as usize;
-        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let mut bytes = Vec::new();
+        parts.iter().for_each(|part| bytes.extend_from_slice(part));
         let written = bytes.len();
         let mut content = self.content.lock();
         let len_before = content.live.len();
@@ -147,8 +148,8 @@ impl File for MemFile {
         let content = self.content.lock();
         let rest = content.live.get(position as usize..).unwrap_or_default();
         let len = rest.len().min(buf.len());
-        for (to, from) in buf.iter_mut().zip(rest) {
-            *to = *from;
+        if let Some((to, from)) = buf.get_mut(..len).zip(rest.get(..len)) {
+            to.copy_from_slice(from);
         }
         Ok(len)
     }
