@@ -35,10 +35,10 @@ const FORWARDED_BYTES_MAX: usize = 32 << 20;
 
 /// What the node that decided says.
 #[derive(Debug, Serialize, Deserialize)]
-struct Answer {
+pub struct Answer {
     /// An image that has replayed this entry shows what the outcome speaks of.
-    applied: u64,
-    result: Result<Outcome, ControllerError>,
+    pub applied: u64,
+    pub result: Result<Outcome, ControllerError>,
 }
 
 /// What came is no command of this release.

@@ -16,6 +16,7 @@ pub mod forward;
 pub mod handle;
 pub mod image;
 pub mod import;
+pub mod manual;
 pub mod membership;
 pub mod mutation_quota;
 pub mod observer;
