@@ -102,7 +102,8 @@ impl Default for Guards {
 /// The only clock of the request path.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    started: Instant,
+    /// Tokio's type, so that the monotonic time follows a paused runtime in simulations.
+    started: tokio::time::Instant,
 }
 
 /// Where clients reach a broker.
@@ -370,7 +371,7 @@ impl Default for BrokerEpoch {
 
 impl Clock {
     pub fn new() -> Self {
-        Self { started: Instant::now() }
+        Self { started: tokio::time::Instant::now() }
     }
 
     /// Milliseconds since 1970: for timestamps that others see.
@@ -386,7 +387,7 @@ impl Clock {
 
     /// When the process began to serve.
     pub fn started(self) -> Instant {
-        self.started
+        self.started.into_std()
     }
 }
 

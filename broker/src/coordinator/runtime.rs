@@ -205,9 +205,14 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 
     /// Runs timers and loads until [`CoordinatorRuntime::stop`]. To be spawned once.
     pub async fn run(self) {
+        self.run_with(|load| drop(tokio::task::spawn_blocking(load))).await;
+    }
+
+    /// Like [`CoordinatorRuntime::run`], but passes blocking loads to `spawn`, which must run them later.
+    pub(crate) async fn run_with(self, spawn: impl Fn(Box<dyn FnOnce() + Send>)) {
         let shared = self.shared;
         while !shared.is_stopped.load(Ordering::Acquire) {
-            shared.start_loads();
+            shared.start_loads(&spawn);
             let now = shared.now();
             for shard in shared.active_shards() {
                 shard.tick(now);

@@ -12,8 +12,8 @@
 //! them has more, until `min_bytes` are there or `max_wait_ms` is over. One timer a request.
 
 mod nearest;
-mod read;
-mod reader;
+pub(crate) mod read;
+pub(crate) mod reader;
 mod response;
 mod session;
 

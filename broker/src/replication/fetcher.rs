@@ -14,9 +14,9 @@
 //! leader's fetcher finds out by itself, at the latest when that one refuses it.
 
 pub mod doubts;
-mod follow;
+pub(crate) mod follow;
 mod link;
-mod session;
+pub(crate) mod session;
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -66,6 +66,12 @@ impl IsrChanges {
         }
     }
 
+    /// Drops the queued proposals, which would keep their partitions alive after a simulated crash.
+    #[cfg(test)]
+    pub(crate) fn abandon(&self) {
+        self.pending.lock().clear();
+    }
+
     fn take(&self) -> Vec<Proposed> {
         let mut pending = self.pending.lock();
         let count = pending.len().min(CHANGES_PER_COMMAND_MAX);

@@ -3,7 +3,7 @@
 //! [`start`] does what this node can do alone; [`Node::join`] needs the rest of the cluster and may
 //! wait for it for ever.
 
-mod background;
+pub(super) mod background;
 mod listeners;
 mod logs;
 mod quorum;

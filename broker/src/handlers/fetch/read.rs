@@ -215,7 +215,7 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
 }
 
 /// Where the reader's last epoch ended here, if its log is not a part of this one.
-pub(super) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, ErrorCode> {
+pub(crate) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, ErrorCode> {
     if wanted.last_fetched_epoch < 0 {
         return Ok(None);
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use controller::MetadataImage;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::fetch::Request;
 use storage::Log;
@@ -12,7 +13,7 @@ use storage::Log;
 use super::read::{PartitionRead, parted};
 use crate::broker::Broker;
 use crate::context::RequestContext;
-use crate::replication::fetch_session::FetchSession;
+use crate::replication::fetch_session::{FetchSession, Wanted};
 use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::NotUsable;
 use crate::replication::{Leadership, Partition};
@@ -34,7 +35,7 @@ pub(super) enum Reader {
 
 /// A broker with replicas of partitions that are led here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Follower {
+pub(crate) struct Follower {
     broker_id: i32,
     broker_epoch: i64,
     may_join: bool,
@@ -54,18 +55,9 @@ impl Reader {
             };
         }
         let broker_epoch = request.replica_state.replica_epoch;
-        let image = broker.image();
-        let registered = image.brokers.get(broker_id);
         let is_inside = *context.connection.listener == *broker.config().listeners.inter_broker;
-        match registered {
-            // Of a newer registration this broker will hear, and the follower asks again. An epoch that
-            // is only claimed must not count: the follower's own would be refused as an older one.
-            Some(known) if is_inside && broker_epoch == known.epoch => {
-                let may_join = known.is_active();
-                Self::Follower(Follower { broker_id, broker_epoch, may_join })
-            }
-            _ => Self::Impostor,
-        }
+        let follower = Follower::registered(&broker.image(), broker_id, broker_epoch);
+        follower.filter(|_| is_inside).map_or(Self::Impostor, Self::Follower)
     }
 }
 
@@ -92,6 +84,18 @@ impl Reader {
 }
 
 impl Follower {
+    /// Returns the follower if `image` has a registration of the broker with this epoch.
+    pub(crate) fn registered(
+        image: &MetadataImage,
+        broker_id: i32,
+        broker_epoch: i64,
+    ) -> Option<Self> {
+        // Of a newer registration this broker will hear, and the follower asks again. An epoch that
+        // is only claimed must not count: the follower's own would be refused as an older one.
+        let known = image.brokers.get(broker_id).filter(|known| known.epoch == broker_epoch)?;
+        Some(Self { broker_id, broker_epoch, may_join: known.is_active() })
+    }
+
     /// Whether it is to be given no records for a while.
     pub(super) fn must_wait(self, broker: &Broker, partition: &Partition) -> bool {
         let throttle = &broker.replicas().throttles().serving;
@@ -120,24 +124,30 @@ impl Follower {
 
     /// Notes how far the follower is in each partition of its session.
     pub(super) fn note(self, session: &FetchSession) {
-        let Self { broker_id, broker_epoch, may_join } = self;
         for entry in session.entries() {
-            let (Ok(partition), wanted) = (&entry.partition, &entry.wanted) else { continue };
-            let Ok((log, _)) = partition.leader_log(wanted.current_leader_epoch) else { continue };
-            let offset = wanted.fetch_offset;
-            let is_part = parted(log, wanted) == Ok(None)
-                && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
-            if !is_part {
-                continue;
+            if let Ok(partition) = &entry.partition {
+                self.note_partition(partition, &entry.wanted);
             }
-            let log_start = wanted.log_start_offset;
-            let fetch = FollowerFetch { broker_id, broker_epoch, offset, log_start, may_join };
-            if let Err(error) = partition.follower_fetched(log, fetch) {
-                tracing::debug!(
-                    partition = %partition.topic_partition(), broker_id,
-                    "A follower's fetch does not count: {error}"
-                );
-            }
+        }
+    }
+
+    /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged.
+    pub(crate) fn note_partition(self, partition: &Arc<Partition>, wanted: &Wanted) {
+        let Self { broker_id, broker_epoch, may_join } = self;
+        let Ok((log, _)) = partition.leader_log(wanted.current_leader_epoch) else { return };
+        let offset = wanted.fetch_offset;
+        let is_part = parted(log, wanted) == Ok(None)
+            && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
+        if !is_part {
+            return;
+        }
+        let log_start = wanted.log_start_offset;
+        let fetch = FollowerFetch { broker_id, broker_epoch, offset, log_start, may_join };
+        if let Err(error) = partition.follower_fetched(log, fetch) {
+            tracing::debug!(
+                partition = %partition.topic_partition(), broker_id,
+                "A follower's fetch does not count: {error}"
+            );
         }
     }
 }

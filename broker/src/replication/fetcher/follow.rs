@@ -20,7 +20,7 @@ pub(super) const REST: Duration = Duration::from_secs(1);
 
 /// What becomes of a partition after an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Followup {
+pub(crate) enum Followup {
     /// The next fetch goes on where this one did.
     UpToDate,
     GoOn,
@@ -32,7 +32,7 @@ pub(super) enum Followup {
 }
 
 /// Where the next fetch of a partition begins.
-pub(super) fn position(partition: &Partition) -> Option<Position> {
+pub(crate) fn position(partition: &Partition) -> Option<Position> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
     // In this order: an end that is older than the epoch would not be the log's in that epoch.
     let leader_epoch = partition.leadership().epoch;
@@ -47,7 +47,7 @@ pub(super) fn position(partition: &Partition) -> Option<Position> {
 
 impl Partition {
     /// Does what the answer of the leader of `epoch` asks for.
-    pub(super) fn follow(&self, epoch: i32, data: &PartitionData, now_ms: i64) -> Followup {
+    pub(crate) fn follow(&self, epoch: i32, data: &PartitionData, now_ms: i64) -> Followup {
         let Some(log) = self.log() else { return Followup::Pause(REST) };
         let diverging = &data.diverging_epoch;
         let says = LeaderSays {

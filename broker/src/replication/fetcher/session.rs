@@ -11,11 +11,11 @@ use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
 
 /// Where a fetch of one partition begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) leader_epoch: i32,
-    pub(super) offset: i64,
-    pub(super) last_fetched_epoch: i32,
-    pub(super) log_start_offset: i64,
+pub(crate) struct Position {
+    pub(crate) leader_epoch: i32,
+    pub(crate) offset: i64,
+    pub(crate) last_fetched_epoch: i32,
+    pub(crate) log_start_offset: i64,
 }
 
 /// What was said to the leader so far.

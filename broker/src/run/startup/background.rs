@@ -22,7 +22,7 @@ use crate::share::Shares;
 use crate::share::coordinator::{SHARE_STATE_TOPIC, ShareCoordinator, ShareCoordinatorConfig};
 use crate::transaction::{TRANSACTION_STATE_TOPIC, TransactionConfig, TransactionCoordinator};
 
-pub(super) fn replica_manager(
+pub(in crate::run) fn replica_manager(
     config: &LiveConfig,
     epoch: &BrokerEpoch,
     clock: Clock,
