@@ -8,4 +8,5 @@ pub(crate) mod fields;
 pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;
+pub mod running_marker;
 pub mod sealed_sums;

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use controller::ControllerState;
 use rustix::process::Signal as Number;
+use storage::files::running_marker;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::settings;
 use super::startup::{Node, StartError};
 
 /// How long requests that wait for something may go on.
@@ -137,7 +139,14 @@ pub(super) async fn stop(mut node: Node) {
         epoch => epoch,
     };
     let (logs, scrubber) = (node.logs.clone(), node.scrubber);
+    let log_dirs = settings::data_dirs(&node.broker.config()).log_dirs;
     let close = move || {
+        // From here on only a successful fsync proves that the logs are complete.
+        for dir in &log_dirs {
+            if let Err(error) = running_marker::remove(dir) {
+                tracing::warn!(dir = %dir.display(), %error, "Failed to remove the running marker");
+            }
+        }
         drop(scrubber);
         logs.close(broker_epoch)
     };

@@ -16,6 +16,7 @@ use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
 use controller::state::features;
 use controller::{ApiError, ControllerError, QuorumStatus};
+use storage::files::running_marker;
 use storage::fs::{Fs, RealFs};
 use storage::log_manager::OpenError;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
@@ -91,7 +92,7 @@ pub(super) struct Node {
     /// `None`: this node is alone.
     peers: Option<Arc<QuorumPeers>>,
     recovery: RecoveryReport,
-    /// The broker epoch in which this node has stopped cleanly.
+    /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
     pub(super) stopped_epoch: Option<i64>,
     sockets: Sockets,
     /// Where the page is.
@@ -125,11 +126,14 @@ pub(super) async fn start(
     let data_dirs = logs::format_dirs(locked, cluster_id.map(|id| &**id), &*fs)?;
     let quorum = found.unwrap_or_else(|| Quorum::alone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
+    let killed_epoch = running_marker::take(&settings::data_dirs(&config).log_dirs);
     let stopped_epoch = data_dirs.stopped_broker_epoch();
     let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
     let (opened, config) = quorum.answer_during(answering, authorizer, opening).await?;
     let (logs, recovery) = opened?;
     let logs = Arc::new(logs);
+    let is_undamaged = recovery.failed.is_empty() && !recovery.may_miss_logs;
+    let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_undamaged));
 
     let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
     let outgoing = to_peers.clone();
@@ -232,6 +236,7 @@ impl Node {
         let membership = self.membership()?;
         // This may wait for an active controller, or for another node to be found dead.
         self.alive(membership.register_first()).await?;
+        logs::mark_running(&self.broker.config(), self.epoch.get());
         // Other brokers send clients here as soon as this one is unfenced: those wait a moment.
         let opened = self.sockets.open()?;
         self.lifecycle = Some(Lifecycle::begin(membership).await?);

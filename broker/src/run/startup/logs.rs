@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use storage::files::running_marker;
 use storage::fs::Fs;
 use storage::{DataDirs, LockedDirs, LogManager, MetadataHome, RecoveryReport, TopicPartition};
 
@@ -78,6 +79,19 @@ pub(super) fn open_logs(
         tracing::warn!(path = %folder.display(), "This folder is no partition's and is left alone");
     }
     Ok((logs, report))
+}
+
+/// Writes the markers that let the next process skip unclean recovery if this one is killed. A node without
+/// a controller listener has no other replicas to compare logs with.
+pub(super) fn mark_running(config: &BrokerConfig, broker_epoch: i64) {
+    if config.listeners.controller.is_empty() {
+        return;
+    }
+    for dir in settings::data_dirs(config).log_dirs {
+        if let Err(error) = running_marker::write(&dir, broker_epoch) {
+            tracing::debug!(dir = %dir.display(), %error, "Failed to write the running marker");
+        }
+    }
 }
 
 /// Says which logs belong to no topic: it was deleted while this broker was down, or the metadata is the

@@ -9,6 +9,7 @@ use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
+use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_sums::SEALED_SUMS_FILE;
 use crate::fs::{Fs, OpenMode};
 use crate::inspect::OFFSET_CHECKPOINTS;
@@ -28,6 +29,11 @@ pub(super) fn apply(
     }
     // A start has to look at the logs again.
     clean_shutdown::remove(fs, dir).map_err(failed)?;
+    // The repaired logs are no longer what a killed process wrote.
+    let marker = dir.join(RUNNING_MARKER_FILE);
+    if fs.exists(&marker).map_err(failed)? {
+        remove(fs, &marker)?;
+    }
     for removal in files {
         remove(fs, &removal.path)?;
     }

@@ -1,0 +1,182 @@
+//! The file `barnabas-running`, which proves that a killed broker lost no data.
+//!
+//! A killed process leaves its writes in the page cache, so its logs are complete as long as the same mount of
+//! the same files is still there. The marker records what identifies them:
+//!
+//! | field | changes when |
+//! |---|---|
+//! | boot ID | the machine reboots |
+//! | unique mount ID (Linux 6.8 and later) | the volume is remounted, which includes a container restart |
+//! | inode and change time of `meta.properties` | the directory is replaced or copied over |
+//!
+//! A restore that skips unchanged files, such as rsync, is detected by the timestamps of the active segments.
+//!
+//! The marker is only an optimization. Without a valid one the controller compares the logs of the replicas
+//! (KIP-966), so every error here means "not proven" and the file is never fsynced. It describes the real file
+//! system and therefore bypasses [`crate::fs::Fs`].
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+
+use super::meta_properties::META_PROPERTIES_FILE;
+use super::names::LOG_SUFFIX;
+use crate::TopicPartition;
+
+/// The name of the marker in each log directory.
+pub const RUNNING_MARKER_FILE: &str = "barnabas-running";
+
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
+const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
+
+/// Marks `dir` as in use by the broker registration `broker_epoch`.
+///
+/// # Errors
+/// The file cannot be written, or the kernel has no unique mount IDs (`Unsupported`).
+pub fn write(dir: &Path, broker_epoch: i64) -> io::Result<()> {
+    let content = format!("{}broker.epoch={broker_epoch}\n", identity(dir)?);
+    fs::write(dir.join(RUNNING_MARKER_FILE), content)
+}
+
+/// Removes the markers of `dirs`. Returns the broker epoch of the killed process if every directory provably has
+/// everything that this process wrote.
+pub fn take(dirs: &[PathBuf]) -> Option<i64> {
+    let epochs: Vec<Option<i64>> = dirs.iter().map(|dir| take_one(dir)).collect();
+    let first = (*epochs.first()?)?;
+    epochs.iter().all(|epoch| *epoch == Some(first)).then_some(first)
+}
+
+/// Removes the marker of `dir`, if there is one.
+///
+/// # Errors
+/// The file exists and cannot be removed.
+pub fn remove(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(RUNNING_MARKER_FILE)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn take_one(dir: &Path) -> Option<i64> {
+    let path = dir.join(RUNNING_MARKER_FILE);
+    let (content, marker) = (fs::read_to_string(&path), fs::metadata(&path));
+    remove(dir).ok()?;
+    let content = content.ok()?;
+    let epoch = content.strip_prefix(&identity(dir).ok()?)?.strip_prefix("broker.epoch=")?;
+    let is_restored = has_restored_segment(dir, &marker.ok()?).ok()?;
+    epoch.strip_suffix('\n')?.parse().ok().filter(|_| !is_restored)
+}
+
+fn identity(dir: &Path) -> io::Result<String> {
+    let boot_id = fs::read_to_string(BOOT_ID)?;
+    let mount = statx(CWD, dir, AtFlags::empty(), MOUNT_ID_UNIQUE)?;
+    if mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    let anchor = fs::metadata(dir.join(META_PROPERTIES_FILE))?;
+    let (seconds, nanos) = changed(&anchor);
+    Ok(format!(
+        "version=0\nboot.id={}\nmount.id={}\ninode={}\nctime={seconds}.{nanos:09}\n",
+        boot_id.trim(),
+        mount.stx_mnt_id,
+        anchor.ino(),
+    ))
+}
+
+/// Returns whether another program replaced an active segment after the marker was written. An append sets the
+/// change time and the modification time to the same value; a restore sets the latter to an older one.
+fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_name().to_str().and_then(TopicPartition::from_dir_name).is_none() {
+            continue;
+        }
+        let Some(segment) = active_segment(&entry.path())? else { continue };
+        let segment = fs::metadata(segment)?;
+        let modified = (segment.mtime(), segment.mtime_nsec());
+        if changed(&segment) >= changed(marker) && changed(&segment) != modified {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn active_segment(partition: &Path) -> io::Result<Option<PathBuf>> {
+    let mut newest = None;
+    for entry in fs::read_dir(partition)? {
+        let path = entry?.path();
+        if path.to_str().is_some_and(|path| path.ends_with(LOG_SUFFIX)) {
+            newest = newest.max(Some(path));
+        }
+    }
+    Ok(newest)
+}
+
+fn changed(file: &Metadata) -> (i64, i64) {
+    (file.ctime(), file.ctime_nsec())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    const SEGMENT: &str = "t-0/00000000000000000000.log";
+
+    /// Returns the result of `take` after a process in epoch 7 appended a record and `change` ran. The outer
+    /// `None` means that the kernel has no unique mount IDs.
+    fn epoch_after(change: impl FnOnce(&Path)) -> Option<Option<i64>> {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = ["a", "b"].map(|name| root.path().join(name));
+        for dir in &dirs {
+            fs::create_dir_all(dir.join("t-0")).unwrap();
+            fs::write(dir.join(META_PROPERTIES_FILE), "").unwrap();
+            match write(dir, 7) {
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
+                written => written.unwrap(),
+            }
+            fs::write(dir.join(SEGMENT), "record").unwrap();
+        }
+        change(&dirs[1]);
+        let epoch = take(&dirs);
+        assert_eq!(take(&dirs), None, "a marker is valid for one start");
+        Some(epoch)
+    }
+
+    fn edit_marker(dir: &Path, from: &str, to: &str) {
+        let path = dir.join(RUNNING_MARKER_FILE);
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(from, to)).unwrap();
+    }
+
+    #[test]
+    fn untouched_directories_prove_the_broker_epoch() {
+        assert!(epoch_after(|_| {}).is_none_or(|epoch| epoch == Some(7)));
+    }
+
+    #[test]
+    fn a_reboot_remount_or_restore_of_one_directory_proves_nothing() {
+        let changes: [fn(&Path); 6] = [
+            |dir| edit_marker(dir, "boot.id=", "boot.id=0"),
+            |dir| edit_marker(dir, "mount.id=", "mount.id=1"),
+            |dir| edit_marker(dir, "broker.epoch=7", "broker.epoch=6"),
+            |dir| remove(dir).unwrap(),
+            |dir| {
+                fs::write(dir.join("copy"), "").unwrap();
+                fs::rename(dir.join("copy"), dir.join(META_PROPERTIES_FILE)).unwrap();
+            },
+            |dir| {
+                let segment = fs::File::create(dir.join(SEGMENT)).unwrap();
+                segment.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            },
+        ];
+        for (number, change) in changes.into_iter().enumerate() {
+            assert_eq!(epoch_after(change).flatten(), None, "change {number}");
+        }
+    }
+}
