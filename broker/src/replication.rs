@@ -8,6 +8,7 @@
 //! | [`isr_reason`] | why the ISR is to change, in words |
 //! | `changes` | says why a leader or an ISR has changed |
 //! | [`isr_changes`] | asks the controller for another ISR |
+//! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`fetcher`] | fetches from the leaders of other partitions |
 //! | [`handover`] | gives away what this broker leads, before it stops |
 //! | [`deletion`] | a DeleteRecords that waits until followers have deleted too |
@@ -32,6 +33,7 @@ pub mod handover;
 pub mod isr_changes;
 pub mod isr_reason;
 pub mod leader;
+pub mod log_reports;
 pub mod partition;
 pub mod produce_wait;
 pub mod replica_manager;

@@ -33,7 +33,10 @@ pub use features::{FeatureUpdate, UpdateFeatures, UpgradeType};
 pub use placement::{
     AlterPartitionReassignments, ElectionType, PartitionRef, PartitionResult, Reassignment,
 };
-pub use replication::{BrokerWish, HeartbeatState, InSyncReplica, IsrChange, IsrChangeResult};
+pub use replication::{
+    BrokerWish, HeartbeatState, InSyncReplica, IsrChange, IsrChangeResult, LogEnd, LogReport,
+    LogState, ReportLogs,
+};
 pub use scram::{
     AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
     SCRAM_SHA_512, ScramDeletion, UserResult,
@@ -84,6 +87,8 @@ pub enum Command {
         broker_epoch: i64,
         partitions: Vec<IsrChange>,
     },
+    /// Reports the logs of partitions that have no leader, for unclean recovery (KIP-966).
+    ReportLogs(ReportLogs),
     /// Elects leaders because somebody asked for it.
     ElectLeaders {
         election: ElectionType,
@@ -153,6 +158,7 @@ pub enum Outcome {
     BrokerHeartbeat(Result<HeartbeatState, ApiError>),
     /// In the order of the command.
     AlterPartition(Result<Vec<IsrChangeResult>, ApiError>),
+    ReportLogs(Result<(), ApiError>),
     /// In the order of the command. Of all partitions, only those that needed an election.
     ElectLeaders(Vec<PartitionResult>),
     AlterPartitionReassignments(Vec<PartitionResult>),
@@ -341,6 +347,7 @@ impl Command {
                 | Command::FenceBroker { .. }
                 | Command::UnfenceBroker { .. }
                 | Command::BrokerHeartbeat { .. }
+                | Command::ReportLogs(_)
                 | Command::ElectLeaders { .. }
                 | Command::TendPartitions { .. }
         )

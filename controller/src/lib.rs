@@ -16,6 +16,7 @@ pub mod forward;
 pub mod handle;
 pub mod image;
 pub mod import;
+pub mod log_reports;
 pub mod manual;
 pub mod membership;
 pub mod mutation_quota;
@@ -38,6 +39,7 @@ pub use handle::{
 };
 pub use image::voters::{Voter, VoterSet};
 pub use image::{LogPosition, MetadataImage, apply};
+pub use log_reports::LogReports;
 pub use peers::{BoxFuture, ForwardError, NoPeers, Peers};
 pub use record::MetadataRecord;
 pub use state::{Context, Decision, decide};

@@ -12,6 +12,7 @@ use crate::config_rules::ConfigRules;
 use crate::handle::QuorumStatus;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
+use crate::log_reports::LogReports;
 use crate::mutation_quota::Purse;
 use crate::record::MetadataRecord;
 use heartbeat::Heartbeat;
@@ -37,6 +38,7 @@ mod random;
 mod reassignments;
 mod scram;
 pub mod topic_name;
+mod unclean_recovery;
 
 pub use delete_topics::UNKNOWN_ID;
 
@@ -57,6 +59,8 @@ pub struct Context<'a> {
     pub node_id: i32,
     /// What whoever asks may still create and delete.
     pub purse: Purse,
+    /// The logs that brokers have reported for partitions without a leader.
+    pub log_reports: &'a LogReports,
 }
 
 impl std::fmt::Debug for Context<'_> {
@@ -113,6 +117,9 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
             let broker = (broker_id, broker_epoch);
             let results = alter_partition::decide(image, broker, partitions, context, out);
             Outcome::AlterPartition(results)
+        }
+        Command::ReportLogs(ref request) => {
+            Outcome::ReportLogs(unclean_recovery::report_logs(image, request, context, out))
         }
         Command::ElectLeaders { election, partitions: ref named } => {
             Outcome::ElectLeaders(elections::elect(image, election, named.as_deref(), context, out))

@@ -244,6 +244,12 @@ impl Cluster {
         std::fs::remove_dir_all(member.node.data()).expect("the data directory is the test's own");
     }
 
+    /// Returns the log directory of a node.
+    #[must_use]
+    pub fn data_of(&self, id: i32) -> PathBuf {
+        self.member(id).node.data()
+    }
+
     /// Whether a node has a folder for the log of this partition.
     #[must_use]
     pub fn has_log(&self, id: i32, topic: &str, partition: i32) -> bool {

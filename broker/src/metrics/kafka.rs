@@ -214,6 +214,13 @@ pub fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
     }
 }
 
+/// Writes the number of unclean elections that this broker has won. Kafka counts them on the active controller,
+/// so the sum over all nodes is the same.
+pub fn unclean_elections(out: &mut Exposition, count: u64) {
+    let help = "Leader elections that may have lost acknowledged records.";
+    out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help, &[], count);
+}
+
 impl GroupOffset<'_> {
     /// Writes the committed offset and the lag.
     pub fn collect(&self, out: &mut Exposition) {

@@ -9,7 +9,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use controller::MetadataImage;
-use controller::image::topics::{NO_LEADER, PartitionRegistration};
+use controller::image::topics::{LEADER_RECOVERING, NO_LEADER, PartitionRegistration};
+use tracing::Level;
 
 use self::together::{Change, State};
 use super::Partition;
@@ -90,15 +91,18 @@ impl Images<'_> {
     }
 
     /// Says which partitions of this broker are led otherwise than before, and which that it leads have
-    /// another ISR.
+    /// another ISR. Returns the number of unclean elections that this broker won.
     pub(super) fn say(
         self,
         node_id: i32,
         here: &[Arc<Partition>],
         isr: &[(Arc<Partition>, IsrChanged)],
-    ) {
-        let leaders = here.iter().filter_map(|partition| self.leadership(node_id, partition));
-        together::say(leaders.chain(isr.iter().map(|(partition, isr)| self.isr(partition, isr))));
+    ) -> u64 {
+        let leaders: Vec<_> = here.iter().filter_map(|one| self.leadership(node_id, one)).collect();
+        let unclean = leaders.iter().filter(|change| change.level == Level::ERROR).count();
+        let isr = isr.iter().map(|(partition, isr)| self.isr(partition, isr));
+        together::say(leaders.into_iter().chain(isr));
+        unclean as u64
     }
 
     /// What to say if a partition is led by another broker or in another epoch. Of one that is new, or
@@ -109,30 +113,28 @@ impl Images<'_> {
             topic.partition(partition.topic_partition().partition).cloned()
         };
         let (before, now) = (registration(self.before)?, registration(self.now)?);
-        if before.leader_epoch == now.leader_epoch || now.replicas.len() <= 1 {
+        let is_unclean = is_unclean_election(&before, &now);
+        if before.leader_epoch == now.leader_epoch || now.replicas.len() <= 1 && !is_unclean {
             return None;
         }
         let cause = self.cause(&before, &now);
         let (epoch, isr) = (now.leader_epoch, now.isr.clone());
         let end = partition.log().map_or(-1, |log| log.log_end_offset());
         let partition = partition.topic_partition();
-        let may_lack = before.leader != node_id && !before.is_safe(node_id);
-        let (is_bad, what) = if now.leader == NO_LEADER {
-            (true, format!("Nobody leads: {cause}"))
+        let (level, what) = if now.leader == NO_LEADER {
+            (Level::WARN, format!("Nobody leads: {cause}"))
         } else if now.leader != node_id {
             tracing::debug!(%partition, epoch, end, ?isr, "Broker {} leads: {cause}", now.leader);
             return None;
-        } else if may_lack {
-            let what = format!(
-                "This broker leads and may lack records that were acknowledged: {cause}, and nobody is \
-                 there who surely has them"
-            );
-            (true, what)
+        } else if is_unclean {
+            let what = "Unclean leader election: this broker is now the leader, but no available replica was \
+                        known to have all acknowledged records, so some may be lost";
+            (Level::ERROR, what.to_owned())
         } else {
-            (false, format!("This broker leads: {cause}"))
+            (Level::INFO, format!("This broker leads: {cause}"))
         };
         let (alone, partition) = (what.clone(), partition.clone());
-        Some(Change { is_bad, what, alone, partition, state: Some(State { epoch, end, isr }) })
+        Some(Change { level, what, alone, partition, state: Some(State { epoch, end, isr }) })
     }
 
     /// How the ISR of a partition has changed that this broker leads.
@@ -146,7 +148,7 @@ impl Images<'_> {
             (reasons.iter().map(IsrReason::cause).collect(), details)
         };
         Change {
-            is_bad: false,
+            level: Level::INFO,
             what: format!("The ISR has changed: {}", causes.join(", ")),
             alone: format!("ISR {now:?}, was {before:?}: {}", details.join(", ")),
             partition: partition.topic_partition().clone(),
@@ -167,6 +169,12 @@ impl Images<'_> {
         let causes: Vec<String> = causes.collect();
         if causes.is_empty() { vec!["the controller decided so".to_owned()] } else { causes }
     }
+}
+
+/// Returns whether the controller has just elected a leader that may lack committed records.
+fn is_unclean_election(before: &PartitionRegistration, now: &PartitionRegistration) -> bool {
+    let is_elected = now.leader != NO_LEADER && now.leader != before.leader;
+    is_elected && now.leader_recovery_state == LEADER_RECOVERING
 }
 
 impl fmt::Display for Happened {

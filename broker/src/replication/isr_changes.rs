@@ -94,6 +94,7 @@ impl Proposed {
             leader_epoch: self.proposal.leader_epoch,
             partition_epoch: self.proposal.partition_epoch,
             isr: isr.collect(),
+            flushed: self.proposal.flushed,
         }
     }
 }

@@ -13,6 +13,8 @@
 //! - Below `min.insync.replicas` the high watermark stands still (KIP-966): what fewer replicas have
 //!   may be lost with them. So it does while the metadata names replicas that are eligible as leaders:
 //!   whatever this node's own settings say, the controller may have one of them lead.
+//! - A leader that is alone in the ISR fsyncs its log before it asks the controller to clear the ELR. Until then
+//!   the ELR holds the second copy of the committed records.
 //!
 //! One rule says who keeps up: a follower that has everything the leader had at its previous fetch.
 //! By it a follower comes in, and is thrown out when it has not been so for `replica.lag.time.max.ms`.
@@ -45,6 +47,8 @@ pub struct LeaderState {
     isr: Vec<i32>,
     /// Some who are not in sync are eligible.
     has_eligible: bool,
+    /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
+    is_flushed: bool,
     followers: Vec<Follower>,
     change: Change,
     /// Why the last change was proposed.
@@ -91,8 +95,8 @@ pub struct Registered<'a> {
     pub partition_epoch: i32,
     pub replicas: &'a [i32],
     pub isr: &'a [i32],
-    /// Eligible leader replicas: they have all that is committed, and are not in sync.
-    pub eligible: &'a [i32],
+    /// The ELR or the last known ELR has members (KIP-966).
+    pub has_elr: bool,
 }
 
 /// A fetch of a follower whose log agrees with the leader's up to `offset`.
@@ -131,6 +135,8 @@ pub struct Proposal {
     pub partition_epoch: i32,
     /// The broker epoch is -1 of this broker, and of members that have not fetched yet.
     pub isr: Vec<InSyncReplica>,
+    /// The leader has fsynced every committed record and asks the controller to clear the ELR.
+    pub flushed: bool,
 }
 
 /// An ISR change that the metadata has told of.
@@ -217,6 +223,7 @@ impl LeaderState {
             partition_epoch: i32::MIN,
             isr: Vec::new(),
             has_eligible: false,
+            is_flushed: false,
             followers: Vec::new(),
             change: Change::None,
             asked_because: Vec::new(),
@@ -236,7 +243,8 @@ impl LeaderState {
         self.change = Change::None;
         self.partition_epoch = registered.partition_epoch;
         self.isr = registered.isr.to_vec();
-        self.has_eligible = !registered.eligible.is_empty();
+        self.has_eligible = registered.has_elr;
+        self.is_flushed = false;
         let others = registered.replicas.iter().filter(|id| **id != self.node_id);
         let known = std::mem::take(&mut self.followers);
         let followers = others.map(|id| {
@@ -329,7 +337,7 @@ impl LeaderState {
             }
             reasons.extend(reason);
         }
-        if reasons.is_empty() {
+        if reasons.is_empty() && !self.is_flushed {
             return None;
         }
         self.change = Change::Asked(isr.clone());
@@ -339,7 +347,21 @@ impl LeaderState {
 
     fn proposal(&self, isr: Vec<InSyncReplica>) -> Proposal {
         let (leader_epoch, partition_epoch) = (self.epoch, self.partition_epoch);
-        Proposal { leader_epoch, partition_epoch, isr }
+        Proposal { leader_epoch, partition_epoch, isr, flushed: self.is_flushed }
+    }
+
+    /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or
+    /// `None` if no fsync is needed. Call [`LeaderState::flushed`] once the log is durable up to that offset.
+    pub fn flush_target(&self, log: LeaderLog, min_isr: usize) -> Option<i64> {
+        let may_commit_alone = self.isr.len() == 1 && self.effective(min_isr) <= 1;
+        // An earlier leader may have committed everything before this epoch.
+        let committed = log.high_watermark.max(self.epoch_start);
+        (may_commit_alone && self.has_eligible && !self.is_flushed).then_some(committed)
+    }
+
+    /// Records that the log is durable up to [`LeaderState::flush_target`]. The next proposal reports it.
+    pub fn flushed(&mut self) {
+        self.is_flushed = true;
     }
 
     /// What the controller said to the proposal of `partition_epoch`, which no other leader epoch has.

@@ -43,6 +43,8 @@ pub struct Shared {
 pub struct IsrCounters {
     pub shrinks: AtomicU64,
     pub expands: AtomicU64,
+    /// Elections that made this broker the leader although it may lack committed records.
+    pub unclean_elections: AtomicU64,
 }
 
 impl IsrCounters {
@@ -124,7 +126,7 @@ impl Replication {
         Self {
             replicas,
             has_others: registration.replicas.iter().any(|id| *id != node_id),
-            has_eligible: !registration.eligible_leader_replicas.is_empty(),
+            has_eligible: registration.has_elr(),
             in_sync: isr.len(),
             is_in_sync_here: isr.contains(&node_id),
         }
@@ -132,7 +134,9 @@ impl Replication {
 
     fn is_enough(self, min_insync_replicas: i32) -> bool {
         let wanted = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
-        !self.has_eligible && self.in_sync >= wanted
+        // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
+        let clears_elr = self.in_sync == 1 && wanted <= 1;
+        self.in_sync >= wanted && (!self.has_eligible || clears_elr)
     }
 }
 
@@ -493,9 +497,9 @@ mod tests {
     #[test]
     fn nothing_is_committed_without_an_eligible_replica() {
         let registration = PartitionRegistration {
-            replicas: vec![0, 1],
-            isr: vec![0],
-            eligible_leader_replicas: vec![1],
+            replicas: vec![0, 1, 2],
+            isr: vec![0, 1],
+            eligible_leader_replicas: vec![2],
             ..Default::default()
         };
         assert!(!Replication::of(&registration, 0).is_enough(1));

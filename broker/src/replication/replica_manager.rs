@@ -14,7 +14,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use controller::command::ReplicaDirectory;
 use controller::image::topics::{
-    LOST_DIRECTORY, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
+    LEADER_RECOVERING, LOST_DIRECTORY, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
 use controller::{MetadataDelta, MetadataImage};
 use imbl::HashMap;
@@ -28,6 +28,7 @@ use super::fetcher::ReplicaFetchers;
 use super::handover::Handover;
 use super::isr_changes::IsrChanges;
 use super::leader::IsrChanged;
+use super::log_reports::LogReporter;
 use super::partition::{IsrCounters, Partition, Shared};
 use super::throttle::Throttles;
 use super::waiters::Waiters;
@@ -52,6 +53,7 @@ pub struct ReplicaManager {
     /// A log directory was missing or new at the start.
     may_miss_logs: bool,
     assignments: DirectoryAssignments,
+    log_reporter: LogReporter,
     topics: ArcSwap<Topics>,
     /// Rises when any partition here is created, deleted or gets another log.
     generation: AtomicU64,
@@ -188,6 +190,7 @@ impl ReplicaManager {
             logs,
             may_miss_logs,
             assignments: DirectoryAssignments::default(),
+            log_reporter: LogReporter::default(),
             topics: ArcSwap::default(),
             generation: AtomicU64::new(0),
             fetchers: ReplicaFetchers::default(),
@@ -206,6 +209,11 @@ impl ReplicaManager {
     /// What the controller has to be told of the directories.
     pub fn assignments(&self) -> &DirectoryAssignments {
         &self.assignments
+    }
+
+    /// Returns the reporter of leaderless partitions.
+    pub fn log_reporter(&self) -> &LogReporter {
+        &self.log_reporter
     }
 
     /// What leaders of this broker ask the controller for.
@@ -334,8 +342,10 @@ impl ReplicaManager {
         self.topics.store(Arc::new(topics));
         // Only now: a fetcher forgets what it does not find here.
         changes.here.iter().for_each(|partition| self.follow(partition));
+        self.log_reporter.note_changed(&changes.here);
         let images = Images { before: &delta.previous, now: image };
-        images.say(self.shared.node_id, &changes.here, &changes.isr);
+        let unclean = images.say(self.shared.node_id, &changes.here, &changes.isr);
+        self.shared.isr_counters.unclean_elections.fetch_add(unclean, Ordering::Relaxed);
         for partition in &changes.left {
             let what = format_args!("leaving {}", partition.topic_partition());
             attempt(what, || self.leave(partition, now_ms));
@@ -381,8 +391,12 @@ impl ReplicaManager {
         let Some(slot) = replicas.partitions.get_mut(index) else { return };
         let assigned = registration.directory(self.shared.node_id).unwrap_or(UNASSIGNED_DIRECTORY);
         let is_refilled = self.is_refilled(registration, assigned);
+        // Unclean recovery has elected this replica although its log directory is gone.
+        let restarts_empty = assigned == UNASSIGNED_DIRECTORY
+            && registration.leader == self.shared.node_id
+            && registration.leader_recovery_state == LEADER_RECOVERING;
         if let Some(partition) = slot
-            && (partition.log().is_some() || !is_refilled)
+            && (partition.log().is_some() || !(is_refilled || restarts_empty))
         {
             let isr_changed = partition.update(registration);
             changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));

@@ -56,6 +56,7 @@ impl Gauges for BrokerGauges {
         let isr = broker.replicas().isr_counters();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
+        kafka::unclean_elections(out, count(&isr.unclean_elections));
         let now_ms = broker.clock().wall_ms();
         cleaner::collect(&broker.log_manager().cleaner_status(now_ms), out);
         let quorum = broker.controller().quorum_status();

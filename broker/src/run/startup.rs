@@ -237,6 +237,7 @@ impl Node {
         // This may wait for an active controller, or for another node to be found dead.
         self.alive(membership.register_first()).await?;
         logs::mark_running(&self.broker.config(), self.epoch.get());
+        background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers send clients here as soon as this one is unfenced: those wait a moment.
         let opened = self.sockets.open()?;
         self.lifecycle = Some(Lifecycle::begin(membership).await?);

@@ -35,6 +35,10 @@ pub struct IsrChange {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<InSyncReplica>,
+    /// The leader is the only ISR member and has fsynced every committed record. With `min.insync.replicas=1`
+    /// this clears the ELR, which allows the leader to commit records alone.
+    #[serde(default)]
+    pub flushed: bool,
 }
 
 /// A replica with the epoch in which its broker fetched (KIP-903): one that has restarted since may
@@ -51,4 +55,43 @@ pub struct IsrChangeResult {
     pub partition_id: i32,
     /// NEW_LEADER_ELECTED says that the change was made, and ended the leadership of its sender.
     pub result: Result<(), ApiError>,
+}
+
+/// A broker's logs for partitions that have no leader. The broker repeats the request until they have one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportLogs {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    pub logs: Vec<LogReport>,
+}
+
+/// The state of one replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogReport {
+    pub topic_id: Uuid,
+    pub partition_id: i32,
+    /// The leader epoch of the partition when the broker read the log.
+    pub leader_epoch: i32,
+    pub state: LogState,
+}
+
+/// Whether a broker has the log of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogState {
+    Present(LogEnd),
+    /// All log directories of the broker are online, and none has a usable log.
+    Absent,
+    /// The log or a log directory has failed. The records may return after a repair.
+    Offline,
+}
+
+/// How far a log reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The leader epoch of the last record, or -1 if the log has no records.
+    pub last_epoch: i32,
+    /// The log end offset.
+    pub end_offset: i64,
+    /// The replica's own high watermark, which can be lower than the partition's.
+    pub high_watermark: i64,
 }

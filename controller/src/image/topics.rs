@@ -54,6 +54,7 @@ pub struct PartitionRegistration {
     pub removing_replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub eligible_leader_replicas: Vec<i32>,
+    /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
     pub last_known_elr: Vec<i32>,
     /// The broker that leads, or [`NO_LEADER`].
     pub leader: i32,
@@ -71,6 +72,11 @@ impl PartitionRegistration {
     /// Whether this broker's replica has everything that is committed, as far as the metadata knows.
     pub fn is_safe(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
+    }
+
+    /// Returns whether the ELR or the last known ELR has members. The leader commits nothing until both are empty.
+    pub fn has_elr(&self) -> bool {
+        !self.eligible_leader_replicas.is_empty() || !self.last_known_elr.is_empty()
     }
 
     /// How many in-sync replicas it takes to commit a record.

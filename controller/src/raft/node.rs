@@ -32,6 +32,7 @@ use crate::config_rules::ConfigRules;
 use crate::handle::{ControllerConfig, ControllerError};
 use crate::image::voters::Voter;
 use crate::image::{LogPosition, MetadataImage, history_of};
+use crate::log_reports::LogReports;
 use crate::mutation_quota::Buckets;
 use crate::publisher::{Publication, Reply};
 use crate::record::encoding;
@@ -73,6 +74,8 @@ pub struct Node {
     pub(super) left_full_disk: Option<u64>,
     /// The brokers' sessions, while this node decides.
     pub(super) sessions: Option<Sessions>,
+    /// The logs of leaderless partitions, while this node is the active controller.
+    pub(super) log_reports: LogReports,
     /// What clients may still create and delete, while this node decides.
     pub(super) buckets: Buckets,
     pub(super) proposals: VecDeque<Proposal>,
@@ -152,6 +155,7 @@ impl Node {
             answered: Vec::new(),
             speculative: None,
             sessions: None,
+            log_reports: LogReports::default(),
             buckets: Buckets::default(),
             left_full_disk: None,
             proposals: VecDeque::new(),
@@ -424,6 +428,7 @@ impl Node {
     fn lose_leadership(&mut self) {
         self.speculative = None;
         self.sessions = None;
+        self.log_reports = LogReports::default();
         self.let_go_what_has_spread();
         self.buckets = Buckets::default();
         for proposal in std::mem::take(&mut self.proposals) {

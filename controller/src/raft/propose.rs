@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::node::{Node, Proposal};
 use crate::command::{Command, Outcome};
 use crate::handle::ControllerError;
-use crate::image::{LogPosition, apply};
+use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
 use crate::record::{MetadataRecord, encoding};
 use crate::state::{Context, Decision, decide};
@@ -37,17 +37,15 @@ impl Node {
             }
             own => (own, Default::default()),
         };
-        let context = Context { rules: &*self.rules, now_ms, seed, node_id, purse };
-        // Nothing has changed yet, so this controller can go on. If it ended, whoever asked would ask
-        // the next one, and end that too.
-        let decided = catch_unwind(AssertUnwindSafe(|| decide(speculative, command, &context)));
-        let Decision { records, outcome, purse } = match decided {
+        if let Command::ReportLogs(request) = command {
+            self.log_reports.record(speculative, request);
+        }
+        let log_reports = &self.log_reports;
+        let context = Context { rules: &*self.rules, now_ms, seed, node_id, purse, log_reports };
+        let Decision { records, outcome, purse } = match try_decide(speculative, command, &context)
+        {
             Ok(decision) => decision,
-            Err(panic) => {
-                let reason = panic_message(&*panic);
-                tracing::error!(reason, ?command, "A decision has panicked");
-                return reply(Err(ControllerError::Internal(reason.to_owned())));
-            }
+            Err(error) => return reply(Err(error)),
         };
         self.buckets.give_back(share, &purse, burst_s, now_ms);
         let throttle_ms = purse.throttle_ms;
@@ -77,6 +75,9 @@ impl Node {
                 }
                 return reply(Err(error));
             }
+        }
+        if let (Command::ReportLogs(_), Some(image)) = (command, &self.speculative) {
+            self.log_reports.prune(image);
         }
         // Without records it was decided on everything proposed so far, and must not be told before
         // that is sure.
@@ -109,4 +110,18 @@ impl Node {
         self.speculative = Some(next);
         Ok(())
     }
+}
+
+/// Turns a panic in a decision into an error. Nothing has changed yet, so the controller can continue; if it
+/// stopped, the sender would retry on the next controller and stop that one too.
+fn try_decide(
+    image: &MetadataImage,
+    command: &Command,
+    context: &Context<'_>,
+) -> Result<Decision, ControllerError> {
+    catch_unwind(AssertUnwindSafe(|| decide(image, command, context))).map_err(|panic| {
+        let reason = panic_message(&*panic);
+        tracing::error!(reason, ?command, "A decision has panicked");
+        ControllerError::Internal(reason.to_owned())
+    })
 }

@@ -61,7 +61,16 @@ fn alter(
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
-    let Some(update) = update.change(topic_id, partition_id) else { return Ok(()) };
+    update.flushed = change.flushed;
+    let Some(update) = update.change(topic_id, partition_id) else {
+        // The controller's min.insync.replicas is higher than the leader's. After a successful response the leader
+        // would wait for a metadata change that never comes.
+        return if change.flushed {
+            Err(ApiError::bare(ErrorCode::InvalidRequest))
+        } else {
+            Ok(())
+        };
+    };
     let leader = update.leader.unwrap_or(broker_id);
     out.push(MetadataRecord::PartitionChange(update));
     if leader == broker_id {

@@ -24,7 +24,9 @@ pub(super) fn register(
         check_is_same_node(earlier, request)?;
         // The same process has lost nothing: it repeats a registration whose answer it did not get.
         let is_repeated = request.incarnation_id == earlier.incarnation_id;
-        is_repeated || request.previous_broker_epoch == Some(earlier.epoch)
+        // A directory that failed after the earlier registration may have dropped writes.
+        let has_no_failed_dir = request.log_dirs.iter().all(|dir| earlier.log_dirs.contains(dir));
+        is_repeated || has_no_failed_dir && request.previous_broker_epoch == Some(earlier.epoch)
     } else {
         // One that was unregistered may still be eligible somewhere, and nobody can tell how it has stopped.
         false
@@ -196,6 +198,7 @@ pub(super) fn assign_replicas_to_dirs(
             PartitionRegistration { directories, ..PartitionRegistration::clone(partition) };
         if current != UNASSIGNED_DIRECTORY && !broker.log_dirs.contains(&current) {
             moved.eligible_leader_replicas.retain(|id| *id != broker_id);
+            moved.last_known_elr.retain(|id| *id != broker_id);
         }
         let change = if partition.leader == broker_id {
             PartitionChange::default()
@@ -207,11 +210,13 @@ pub(super) fn assign_replicas_to_dirs(
         };
         let has_lost = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
         let eligible = has_lost.then_some(moved.eligible_leader_replicas);
+        let last_known = Some(moved.last_known_elr).filter(|ids| *ids != partition.last_known_elr);
         out.push(MetadataRecord::PartitionChange(PartitionChange {
             topic_id: *topic_id,
             partition_id: *partition_id,
             directories: change.directories.or(Some(moved.directories)),
             eligible_leader_replicas: change.eligible_leader_replicas.or(eligible),
+            last_known_elr: change.last_known_elr.or(last_known),
             ..change
         }));
     }

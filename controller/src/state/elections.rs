@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol_codec::ErrorCode;
 
-use super::partition_update::{Election, PartitionUpdate};
-use super::{Context, internal_topics, leadership};
+use super::partition_update::{Election, PartitionUpdate, Recovery};
+use super::{Context, internal_topics, leadership, unclean_recovery};
 use crate::command::{ApiError, ElectionType, PartitionRef, PartitionResult};
 use crate::image::MetadataImage;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
@@ -52,9 +52,9 @@ pub(super) fn tend(
         let is_fine = image.brokers.is_active(partition.leader)
             && (!prefer || partition.replicas.first() == Some(&partition.leader))
             // Their number may be enough by now, since the configuration of a node has changed.
-            && partition.eligible_leader_replicas.is_empty();
+            && !partition.has_elr();
         if !is_fine {
-            let change = change(image, topic, partition_id, election, context);
+            let change = change(image, topic, partition_id, election, None, context);
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }
@@ -83,8 +83,8 @@ pub(super) fn follow_configs(
         }
     }
     for (topic, partition_id, partition) in leadership::partitions(image) {
-        if !partition.eligible_leader_replicas.is_empty() {
-            let change = change(&next, topic, partition_id, Election::IfNeeded, context);
+        if partition.has_elr() {
+            let change = change(&next, topic, partition_id, Election::IfNeeded, None, context);
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }
@@ -146,19 +146,21 @@ fn elect_one(
     context: &Context<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
-    let (election, code, message) = match election {
+    let (election, recovery, code, message) = match election {
         ElectionType::Preferred => (
             Election::Preferred,
+            None,
             ErrorCode::PreferredLeaderNotAvailable,
             "The preferred leader was not available.",
         ),
         ElectionType::Unclean => (
-            Election::Unclean,
+            Election::IfNeeded,
+            unclean_recovery::choose(image, topic, partition_id, true, context),
             ErrorCode::EligibleLeadersNotAvailable,
             "Eligible topic partition leaders are not available.",
         ),
     };
-    let change = change(image, topic, partition_id, election, context);
+    let change = change(image, topic, partition_id, election, recovery, context);
     match change.filter(|change| change.leader.is_some()) {
         Some(change) => out.push(MetadataRecord::PartitionChange(change)),
         None => return Err(ApiError::new(code, message)),
@@ -171,6 +173,7 @@ fn change(
     topic: &TopicImage,
     partition_id: i32,
     election: Election,
+    recovery: Option<Recovery>,
     context: &Context<'_>,
 ) -> Option<PartitionChange> {
     let partition = topic.partition(partition_id)?;
@@ -178,5 +181,6 @@ fn change(
     let config = context.rules.election(&image.configs, &topic.name);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     update.election = election;
+    update.recovery = recovery;
     update.change(topic.id, partition_id)
 }

@@ -7,7 +7,6 @@ use protocol_codec::Uuid;
 use super::Context;
 use super::partition_update::PartitionUpdate;
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerRegistration;
 use crate::image::topics::{
     LOST_DIRECTORY, NO_LEADER, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
@@ -82,13 +81,20 @@ pub(super) fn may_lead(
     broker_id: i32,
     returning: Option<i32>,
 ) -> bool {
-    let has_directory = |broker: &BrokerRegistration| match partition.directory(broker_id) {
+    let is_active = image.brokers.is_active(broker_id) || returning == Some(broker_id);
+    is_active && has_directory(image, partition, broker_id)
+}
+
+/// Returns whether the broker is registered with the log directory that holds its replica.
+pub(super) fn has_directory(
+    image: &MetadataImage,
+    partition: &PartitionRegistration,
+    broker_id: i32,
+) -> bool {
+    image.brokers.get(broker_id).is_some_and(|broker| match partition.directory(broker_id) {
         None | Some(LOST_DIRECTORY) => false,
         Some(UNASSIGNED_DIRECTORY) => true,
         Some(directory) => broker.log_dirs.is_empty() || broker.log_dirs.contains(&directory),
-    };
-    image.brokers.get(broker_id).is_some_and(|broker| {
-        (broker.is_active() || returning == Some(broker_id)) && has_directory(broker)
     })
 }
 

@@ -1,19 +1,20 @@
 //! What follows for a partition when something about it changes: the one place where leaders, in-sync
 //! replicas (ISR) and eligible leader replicas (ELR, KIP-966) are worked out.
 //!
-//! Replicas that leave the ISR while it is smaller than `min.insync.replicas` are eligible: nothing is
-//! committed below that size, so they have everything that is. When the ISR and the ELR are both empty
-//! (everybody stopped uncleanly), the last known leader is the best there is, and it is elected alone.
+//! A replica that leaves the ISR joins the ELR until the remaining ISR can protect the committed records: it has
+//! at least `min.insync.replicas` members, and either two members or one that has fsynced its log. An ISR or ELR
+//! member that restarts uncleanly joins the last known ELR under the same condition. The leader commits nothing
+//! while either list has members, so each member had every committed record.
 //!
-//! Invariants: the ISR and the ELR are replicas and have nobody in common; a leader is in the ISR; one
-//! who was in neither before leads only as the last known leader, or where unclean elections are
-//! allowed.
+//! Invariants: the ISR, the ELR and the last known ELR are disjoint sets of replicas; the leader is in the ISR; a
+//! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
 use protocol_codec::Uuid;
 
 use crate::config_rules::ElectionConfig;
 use crate::image::topics::{
-    LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY, in_sync_min,
+    LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
+    in_sync_min,
 };
 use crate::record::PartitionChange;
 
@@ -24,8 +25,17 @@ pub(super) enum Election {
     IfNeeded,
     /// When the preferred replica, the first one, can lead too.
     Preferred,
-    /// When it cannot go on, and then whoever lives, whatever the topic's config says.
-    Unclean,
+}
+
+/// The replica that unclean recovery has chosen as the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recovery {
+    /// The replica has every committed record, unless several machines lost data at once.
+    Complete(i32),
+    /// The replica may lack committed records.
+    Incomplete(i32),
+    /// The replica's log directory is gone, and the partition restarts with an empty log.
+    Empty(i32),
 }
 
 /// A partition as it shall become. Starts as it is; [`PartitionUpdate::change`] says what differs.
@@ -41,9 +51,13 @@ pub(super) struct PartitionUpdate<'a> {
     pub(super) isr: Vec<i32>,
     /// A replica that may have lost what it had: it is not eligible any more.
     pub(super) lost: Option<i32>,
+    /// The only ISR member has fsynced every committed record.
+    pub(super) flushed: bool,
+    /// The leader to elect if no ISR or ELR member can lead.
+    pub(super) recovery: Option<Recovery>,
     pub(super) leader_recovery_state: i8,
     elr: Vec<i32>,
-    last_known_leader: Vec<i32>,
+    last_known_elr: Vec<i32>,
     leader: i32,
 }
 
@@ -64,9 +78,11 @@ impl<'a> PartitionUpdate<'a> {
             removing: current.removing_replicas.clone(),
             isr: current.isr.clone(),
             lost: None,
+            flushed: false,
+            recovery: None,
             leader_recovery_state: current.leader_recovery_state,
             elr: Vec::new(),
-            last_known_leader: current.last_known_elr.clone(),
+            last_known_elr: Vec::new(),
             leader: current.leader,
         }
     }
@@ -76,13 +92,12 @@ impl<'a> PartitionUpdate<'a> {
         self.complete_reassignment();
         self.work_out_elr();
         self.elect();
-        self.remember_leader();
         let current = self.current;
         // A leader whose followers have changed for good starts an epoch, as in Kafka: a replica that
         // was removed shall not go on fetching.
         let lost_replicas = current.replicas.iter().any(|id| !self.replicas.contains(id));
         let names_leader = self.leader != current.leader || lost_replicas;
-        let directories = (self.replicas != current.replicas).then(|| self.directories());
+        let directories = changed(self.directories(), &current.directories);
         let change = PartitionChange {
             topic_id,
             partition_id,
@@ -93,7 +108,7 @@ impl<'a> PartitionUpdate<'a> {
             removing_replicas: changed(self.removing, &current.removing_replicas),
             directories,
             eligible_leader_replicas: changed(self.elr, &current.eligible_leader_replicas),
-            last_known_elr: changed(self.last_known_leader, &current.last_known_elr),
+            last_known_elr: changed(self.last_known_elr, &current.last_known_elr),
             leader_recovery_state: (self.leader_recovery_state != current.leader_recovery_state)
                 .then_some(self.leader_recovery_state),
         };
@@ -121,27 +136,29 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Whether the in-sync replicas are enough to commit records.
-    fn may_commit(&self) -> bool {
+    /// Returns whether the ISR may commit records and survives a power failure without any other replica.
+    fn is_isr_sufficient(&self) -> bool {
         let min = self.config.min_insync_replicas;
         self.isr.len() >= in_sync_min(min, self.replicas.len(), self.adding.len())
+            && (self.isr.len() >= 2 || self.flushed)
     }
 
-    /// Whoever was in sync or eligible and is not in sync now is eligible, while the ISR is too small
-    /// for anything to be committed without them.
+    /// Computes the ELR and the last known ELR. Both are empty once the ISR is sufficient.
     fn work_out_elr(&mut self) {
-        if self.may_commit() {
+        if self.is_isr_sufficient() {
             return;
         }
-        let before = self.current.eligible_leader_replicas.iter().chain(&self.current.isr);
-        let mut elr: Vec<i32> = before
-            .copied()
-            .filter(|id| !self.isr.contains(id) && self.lost != Some(*id))
-            .filter(|id| self.replicas.contains(id))
-            .collect();
-        elr.sort_unstable();
-        elr.dedup();
-        self.elr = elr;
+        let current = self.current;
+        let mut outside = self.replicas.clone();
+        outside.retain(|id| !self.isr.contains(id));
+        outside.sort_unstable();
+        for id in outside {
+            if current.is_safe(id) && self.lost != Some(id) {
+                self.elr.push(id);
+            } else if current.is_safe(id) || current.last_known_elr.contains(&id) {
+                self.last_known_elr.push(id);
+            }
+        }
     }
 
     fn elect(&mut self) {
@@ -153,54 +170,48 @@ impl<'a> PartitionUpdate<'a> {
         let current = Some(&self.leader);
         let mut clean = preferred.into_iter().chain(current).chain(&self.replicas).copied();
         if let Some(leader) = clean.find(is_valid) {
+            self.recovery = None;
+            if leader != self.leader {
+                self.leader_recovery_state = LEADER_RECOVERED;
+            }
             self.leader = leader;
             if self.isr.is_empty() {
                 self.isr.push(leader);
-                // Alone it may be enough, if min.insync.replicas was lowered meanwhile.
-                let is_enough = self.may_commit();
-                self.elr.retain(|id| *id != leader && !is_enough);
+                self.elr.retain(|id| *id != leader);
             }
-        } else if let Some(leader) = self.unclean_leader() {
-            // It may lack what others have, so nobody is in sync with it.
-            self.leader = leader;
-            self.isr = vec![leader];
-            self.elr.clear();
-            self.leader_recovery_state = LEADER_RECOVERING;
+        } else if let Some(recovery) = self.recovery {
+            self.recover(recovery);
         } else {
             self.leader = NO_LEADER;
         }
     }
 
-    fn unclean_leader(&self) -> Option<i32> {
-        let nobody_is_safe = self.isr.is_empty() && self.elr.is_empty();
-        let last_known = self.last_known_leader.first().filter(|_| nobody_is_safe);
-        let may_lose_records = self.config.unclean || self.election == Election::Unclean;
-        let anybody = self.replicas.iter().filter(|_| may_lose_records);
-        last_known
-            .into_iter()
-            .chain(anybody)
-            .copied()
-            .find(|id| self.replicas.contains(id) && (self.may_lead)(*id))
-    }
-
-    /// The last leader is remembered from when nobody leads until somebody does.
-    fn remember_leader(&mut self) {
-        if self.leader != NO_LEADER {
-            self.last_known_leader.clear();
-        } else if self.last_known_leader.is_empty() {
-            let last = Some(self.current.leader).filter(|id| *id != NO_LEADER);
-            // Earlier releases did not write down who led: then it is the last one that was eligible.
-            self.last_known_leader.extend(last.or(self.lost));
+    fn recover(&mut self, recovery: Recovery) {
+        let (Recovery::Complete(leader) | Recovery::Incomplete(leader) | Recovery::Empty(leader)) =
+            recovery;
+        self.leader = leader;
+        self.isr = vec![leader];
+        self.elr.clear();
+        if recovery == Recovery::Complete(leader) {
+            // The other members remain a second copy until the ISR is sufficient again.
+            self.last_known_elr.retain(|id| *id != leader);
+            self.leader_recovery_state = LEADER_RECOVERED;
+        } else {
+            self.last_known_elr.clear();
+            self.leader_recovery_state = LEADER_RECOVERING;
         }
     }
 
-    /// A replica that stays keeps its directory; where a new one goes, its broker says later.
+    /// A replica keeps its directory. The broker of a new or empty replica chooses one and registers it later.
     fn directories(&self) -> Vec<Uuid> {
-        let directory = |id: &i32| self.current.directory(*id).unwrap_or(UNASSIGNED_DIRECTORY);
+        let directory = |id: &i32| {
+            let is_empty = self.recovery == Some(Recovery::Empty(*id));
+            self.current.directory(*id).filter(|_| !is_empty).unwrap_or(UNASSIGNED_DIRECTORY)
+        };
         self.replicas.iter().map(directory).collect()
     }
 }
 
-fn changed(new: Vec<i32>, current: &[i32]) -> Option<Vec<i32>> {
+fn changed<T: PartialEq>(new: Vec<T>, current: &[T]) -> Option<Vec<T>> {
     (new != current).then_some(new)
 }

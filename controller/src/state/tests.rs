@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::command::{Command, Outcome};
 use crate::image::{LogPosition, MetadataImage, apply};
+use crate::log_reports::LogReports;
 use crate::mutation_quota::Purse;
 use crate::record::MetadataRecord;
 use crate::record::encoding::{decode_entry, encode_entry};
@@ -80,6 +81,7 @@ struct Cluster {
     rules: AnyConfig,
     image: MetadataImage,
     log: Vec<Vec<MetadataRecord>>,
+    log_reports: LogReports,
     commands: u32,
 }
 
@@ -105,8 +107,11 @@ impl Cluster {
     fn decide(&mut self, command: &Command) -> Outcome {
         self.commands += 1;
         let seed = u128::from(self.commands);
-        let context =
-            Context { rules: &self.rules, now_ms: 0, seed, node_id: 1, purse: Purse::default() };
+        if let Command::ReportLogs(request) = command {
+            self.log_reports.record(&self.image, request);
+        }
+        let (rules, log_reports, purse) = (&self.rules, &self.log_reports, Purse::default());
+        let context = Context { rules, now_ms: 0, seed, node_id: 1, purse, log_reports };
         let decision = decide(&self.image, command, &context);
         assert_eq!(decision, decide(&self.image, command, &context), "a decision is a function");
         let records = decode_entry(&encode_entry(&decision.records)).unwrap();

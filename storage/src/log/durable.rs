@@ -149,7 +149,7 @@ impl Log {
         writer.unsynced_commits.end_sync();
         let high_watermark = self.high_watermark();
         self.publish_high_watermark(&mut writer);
-        self.answer_waiters(writer, high_watermark)
+        self.answer_waiters(writer, high_watermark).after_sync(self)
     }
 
     /// The files hold everything before `end`: writes what recovery would otherwise have to make

@@ -85,6 +85,8 @@ pub(super) struct Waiters {
     /// What the wait is for: the log's own disk, or the high watermark.
     is_alone: bool,
     waiting: Vec<(i64, DurableCallback)>,
+    /// See [`Log::request_sync`].
+    after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
 
 /// Who is to be told what, once no lock is held.
@@ -93,9 +95,16 @@ pub(super) struct Answers {
     due: Vec<DurableCallback>,
     answer: Result<i64, NotDurable>,
     on_high_watermark: Option<OnHighWatermark>,
+    after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Answers {
+    /// Adds the callback of [`Log::request_sync`], if there is one.
+    pub(super) fn after_sync(mut self, log: &Log) -> Self {
+        self.after_sync = log.waiters.lock().after_sync.take();
+        self
+    }
+
     pub(super) fn call(self, log: &Log) {
         for done in self.due {
             let answer = self.answer.clone().map(|end| Durable { end });
@@ -104,6 +113,9 @@ impl Answers {
         }
         if let Some(hook) = self.on_high_watermark {
             attempt("a reader that is woken", || hook(log.topic_partition()));
+        }
+        if let Some(after_sync) = self.after_sync {
+            attempt("the callback of a requested fsync", after_sync);
         }
     }
 }
@@ -127,7 +139,7 @@ impl Waiters {
 
     pub(super) fn refuse(&mut self, is_lost: impl Fn(i64) -> bool, why: &NotDurable) -> Answers {
         let answer = Err(why.clone());
-        Answers { due: self.take(is_lost), answer, on_high_watermark: None }
+        Answers { due: self.take(is_lost), answer, on_high_watermark: None, after_sync: None }
     }
 
     fn take(&mut self, is_due: impl Fn(i64) -> bool) -> Vec<DurableCallback> {
@@ -200,6 +212,14 @@ impl Log {
         done(answer);
     }
 
+    /// Queues an fsync of everything appended so far. `done` runs on a sync thread, without locks, when the next
+    /// fsync of this log completes, and replaces an earlier callback. It may never run if the log is durable
+    /// already, so check [`Log::durable_end`] after this call.
+    pub fn request_sync(self: &Arc<Self>, done: impl FnOnce() + Send + 'static) {
+        self.waiters.lock().after_sync = Some(Box::new(done));
+        self.context.sync_queue.push(self);
+    }
+
     /// What `replication-offset-checkpoint` is to say, where it has said `known` so far. Nothing of a
     /// log that was always alone: a start knows all of it. And never of records that a power cut may
     /// take, with the log's folder.
@@ -236,7 +256,7 @@ impl Log {
         drop(waiters);
         let on_high_watermark =
             if has_moved { self.on_high_watermark.read().clone() } else { None };
-        Answers { due, answer: Ok(end), on_high_watermark }
+        Answers { due, answer: Ok(end), on_high_watermark, after_sync: None }
     }
 
     /// Tells all who wait that the log directory or the log has failed.

@@ -21,7 +21,7 @@ pub(in crate::cli) struct ElectArgs {
     /// The first replica of each partition, if it is in sync. Nothing is lost by it.
     #[arg(long)]
     preferred: bool,
-    /// Any replica that runs, for partitions that have no leader: records that only the others have are lost.
+    /// Elect the most complete running replica of partitions without a leader. Records that it lacks are lost.
     #[arg(long, conflicts_with = "preferred")]
     unclean: bool,
     #[command(flatten)]

@@ -29,8 +29,8 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
             found.push(Finding::problem(Check::Cluster, message));
         }
     }
-    for what in [NO_LEADER, TOO_FEW, NOT_IN_SYNC] {
-        let such = view.partitions.iter().filter(|one| wrong(one) == Some(what));
+    for what in [NO_LEADER, NO_USABLE_LOG, TOO_FEW, NOT_IN_SYNC] {
+        let such = view.partitions.iter().filter(|one| wrong(view, one) == Some(what));
         let such: Vec<String> = such.map(PartitionView::name).collect();
         if !such.is_empty() {
             found.push(Finding::problem(Check::Partitions, format!("{}: {what}", some(&such))));
@@ -40,8 +40,13 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
     found
 }
 
-const NO_LEADER: &str = "no leader, so nobody can read or write; start the brokers that have replicas (barnabas \
-                         cluster status names them)";
+const NO_LEADER: &str = "no leader, so clients cannot read or write; start the brokers that have replicas (barnabas \
+                         cluster status names them). If they are gone for good, barnabas cluster elect --unclean \
+                         elects the most complete running replica and can lose records";
+
+const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log directory with the \
+                             latest records is missing or has failed; restore it and restart its broker, or run \
+                             barnabas cluster elect --unclean to continue without those records";
 
 const TOO_FEW: &str = "fewer replicas are in sync than min.insync.replicas asks for, so acks=all is refused; start the \
                        brokers that are missing (barnabas cluster status names them)";
@@ -50,9 +55,10 @@ const NOT_IN_SYNC: &str = "some replicas are not in sync, so fewer brokers may f
                            which, and how far behind they are";
 
 /// The worst that is true of a partition.
-fn wrong(partition: &PartitionView) -> Option<&'static str> {
+fn wrong(view: &ClusterView, partition: &PartitionView) -> Option<&'static str> {
+    let is_running = |id: &i32| view.broker(*id).is_some_and(|broker| !broker.is_fenced);
     if partition.leader.is_none() {
-        Some(NO_LEADER)
+        Some(if partition.replicas.iter().all(is_running) { NO_USABLE_LOG } else { NO_LEADER })
     } else if partition.is_under_min_isr() {
         Some(TOO_FEW)
     } else if partition.is_under_replicated() {

@@ -87,3 +87,12 @@ fn every_change_of_leader_has_a_reason() {
         assert_eq!(cause(leader, records), why);
     }
 }
+
+#[test]
+fn a_new_replica_that_becomes_leader_by_reassignment_is_no_unclean_election() {
+    let before = PartitionRegistration { isr: vec![1], leader: 1, ..Default::default() };
+    let mut now = PartitionRegistration { isr: vec![2], leader: 2, ..Default::default() };
+    assert!(!is_unclean_election(&before, &now));
+    now.leader_recovery_state = LEADER_RECOVERING;
+    assert!(is_unclean_election(&before, &now));
+}

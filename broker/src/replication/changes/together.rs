@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use storage::TopicPartition;
+use tracing::Level;
 use tracing::field::debug;
 
 /// As many partitions are named where there are several.
@@ -11,8 +12,7 @@ const NAMED_MAX: usize = 3;
 /// What has happened to one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
-    /// Whether an operator should look.
-    pub(super) is_bad: bool,
+    pub(super) level: Level,
     /// The same words for all partitions to which the same has happened.
     pub(super) what: String,
     /// The words if it has happened to this one only.
@@ -40,9 +40,9 @@ pub(super) fn say(changes: impl IntoIterator<Item = Change>) {
 }
 
 fn by_what(changes: impl IntoIterator<Item = Change>) -> Vec<Vec<Change>> {
-    let mut found: BTreeMap<(bool, String), Vec<Change>> = BTreeMap::new();
+    let mut found: BTreeMap<(Level, String), Vec<Change>> = BTreeMap::new();
     for change in changes {
-        found.entry((!change.is_bad, change.what.clone())).or_default().push(change);
+        found.entry((change.level, change.what.clone())).or_default().push(change);
     }
     found.into_values().collect()
 }
@@ -53,21 +53,21 @@ impl Change {
         let state = state.as_ref();
         let (epoch, end) = (state.map(|state| state.epoch), state.map(|state| state.end));
         let isr = state.map(|state| debug(&state.isr));
-        if self.is_bad {
-            tracing::warn!(%partition, epoch, end, isr, "{alone}");
-        } else {
-            tracing::info!(%partition, epoch, end, isr, "{alone}");
+        match self.level {
+            Level::ERROR => tracing::error!(%partition, epoch, end, isr, "{alone}"),
+            Level::WARN => tracing::warn!(%partition, epoch, end, isr, "{alone}"),
+            _ => tracing::info!(%partition, epoch, end, isr, "{alone}"),
         }
     }
 }
 
 fn say_together(changes: &[Change]) {
-    let Some(Change { is_bad, what, .. }) = changes.first() else { return };
+    let Some(Change { level, what, .. }) = changes.first() else { return };
     let (partitions, examples) = (changes.len(), examples(changes));
-    if *is_bad {
-        tracing::warn!(partitions, examples, "{what}");
-    } else {
-        tracing::info!(partitions, examples, "{what}");
+    match *level {
+        Level::ERROR => tracing::error!(partitions, examples, "{what}"),
+        Level::WARN => tracing::warn!(partitions, examples, "{what}"),
+        _ => tracing::info!(partitions, examples, "{what}"),
     }
 }
 
@@ -82,15 +82,16 @@ mod tests {
 
     #[test]
     fn what_happens_to_many_at_once_is_one_line() {
-        let change = |is_bad, what: &str, number| Change {
-            is_bad,
+        let change = |level, what: &str, number| Change {
+            level,
             what: what.to_owned(),
             alone: format!("{what} at offset {number}"),
             partition: TopicPartition::new("t", number),
             state: None,
         };
-        let caught_up = (0..50).map(|number| change(false, "broker 3 has caught up", number));
-        let others = [change(false, "broker 2 lags", 50), change(true, "Nobody leads", 51)];
+        let caught_up = (0..50).map(|number| change(Level::INFO, "broker 3 has caught up", number));
+        let others =
+            [change(Level::INFO, "broker 2 lags", 50), change(Level::WARN, "Nobody leads", 51)];
         let lines = by_what(caught_up.chain(others));
         let said = lines.iter().map(|same| (same.len(), &*same[0].what, examples(same)));
         assert_eq!(

@@ -48,7 +48,8 @@ impl Scene {
 }
 
 fn registered<'a>(partition_epoch: i32, isr: &'a [i32], eligible: &'a [i32]) -> Registered<'a> {
-    Registered { leader_epoch: 3, partition_epoch, replicas: &REPLICAS, isr, eligible }
+    let has_elr = !eligible.is_empty();
+    Registered { leader_epoch: 3, partition_epoch, replicas: &REPLICAS, isr, has_elr }
 }
 
 #[test]
@@ -92,6 +93,21 @@ fn the_high_watermark_stands_still_while_others_are_eligible() {
     assert_eq!(scene.committed(1), Committed::Alone { limit: 10 });
     scene.leader.registered(registered(3, &[0], &[]), 2);
     assert_eq!(scene.committed(2), Committed::Alone { limit: i64::MAX });
+}
+
+#[test]
+fn a_sole_isr_member_fsyncs_before_it_asks_to_clear_the_elr() {
+    let mut scene = Scene::with_isr(&[0, 1]);
+    scene.log.high_watermark = 4;
+    assert_eq!(scene.leader.flush_target(scene.log, 1), None, "a follower has the second copy");
+    scene.leader.registered(registered(2, &[0], &[1]), 1);
+    assert_eq!(scene.leader.flush_target(scene.log, 2), None, "it may not commit alone");
+    assert_eq!(scene.leader.flush_target(scene.log, 1), Some(10), "the start of its epoch");
+    assert_eq!(scene.proposed(1), None);
+    scene.leader.flushed();
+    assert!(scene.leader.propose(scene.log, 1).is_some_and(|proposal| proposal.flushed));
+    scene.confirm(3, &[0], 2);
+    assert_eq!((scene.leader.flush_target(scene.log, 1), scene.proposed(2)), (None, None));
 }
 
 /// apache/kafka#23024: the high watermark stands still, so to have reached it says little.

@@ -19,6 +19,10 @@ impl Partition {
         if registration.replicas.len() <= 1 {
             *followers = None;
             log.set_committed(Committed::Alone);
+            if log.durable_end() < log.log_end_offset() {
+                // A reassignment may have removed the second copy of the newest records.
+                log.sync_queue().push(log);
+            }
             return;
         }
         *followers = Some(LeaderState::new(
@@ -102,6 +106,17 @@ impl Partition {
             leader::Committed::Alone { limit } => Committed::AloneUpTo(limit),
             leader::Committed::UpTo(offset) => Committed::UpTo(offset),
         });
+        if let Some(target) = state.flush_target(offsets(log), min_isr) {
+            let partition = Arc::downgrade(self);
+            log.request_sync(move || {
+                if let Some(partition) = partition.upgrade() {
+                    partition.look_at_followers();
+                }
+            });
+            if log.durable_end() >= target {
+                state.flushed();
+            }
+        }
         // Read anew: until it was told to wait, the high watermark may have passed a newcomer.
         let Some(proposal) = state.propose(offsets(log), now_ms) else { return };
         drop(followers);
@@ -142,7 +157,7 @@ fn registered(registration: &PartitionRegistration) -> Registered<'_> {
         partition_epoch: registration.partition_epoch,
         replicas: &registration.replicas,
         isr: &registration.isr,
-        eligible: &registration.eligible_leader_replicas,
+        has_elr: registration.has_elr(),
     }
 }
 

@@ -93,11 +93,7 @@ impl Replica {
             partition_epoch: metadata.partition_epoch,
             replicas: &REPLICAS,
             isr: &metadata.isr,
-            eligible: if mutant == Some(Mutant::ForgetsTheEligible) {
-                &[]
-            } else {
-                &metadata.eligible
-            },
+            has_elr: mutant != Some(Mutant::ForgetsTheEligible) && !metadata.eligible.is_empty(),
         };
         if metadata.leader_epoch == self.epoch() {
             if let Role::Leader { state, .. } = &mut self.role {

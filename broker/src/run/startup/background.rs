@@ -69,6 +69,15 @@ pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
+/// Starts the task that reports the logs of leaderless partitions to the controller.
+pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
+    let broker = broker.clone();
+    tokio::spawn(async move {
+        let (replicas, controller) = (broker.replicas(), broker.controller());
+        replicas.log_reporter().run(replicas, controller, broker.node_id(), epoch).await;
+    });
+}
+
 /// Has ids for new producers ready from now on.
 pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
     let broker = broker.clone();

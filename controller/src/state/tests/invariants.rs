@@ -13,6 +13,7 @@ use crate::image::MetadataImage;
 use crate::image::topics::{
     LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
 };
+use crate::state::leadership;
 
 const BROKERS: i32 = 4;
 const PARTITIONS: [&str; 3] = ["a-0", "a-1", "b-0"];
@@ -37,6 +38,10 @@ enum Step {
     /// A broker opens a replica and says where it lies. It begins it anew if its disk is gone and others
     /// are in sync.
     Open { partition: usize, broker: i32 },
+    /// A leader that is alone in the ISR reports that it has fsynced its log.
+    Flush { partition: usize },
+    /// Every broker reports its log of a leaderless partition.
+    Report { partition: usize },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -71,6 +76,8 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(partition, broker)| Step::FallBehind { partition, broker }),
         4 => (partition.clone(), 1..=3_usize)
             .prop_map(|(partition, min)| Step::Commit { partition, min }),
+        3 => partition.clone().prop_map(|partition| Step::Flush { partition }),
+        3 => partition.clone().prop_map(|partition| Step::Report { partition }),
         1 => broker.clone().prop_map(|broker| Step::ReplaceDisk { broker }),
         3 => (partition, broker).prop_map(|(partition, broker)| Step::Open { partition, broker }),
     ]
@@ -83,8 +90,6 @@ struct World {
     leaders: BTreeMap<(&'static str, i32), i32>,
     /// How often the disk of each broker was replaced.
     replaced: BTreeMap<i32, i32>,
-    /// The broker that came back unclean in this step.
-    unclean: Option<i32>,
 }
 
 impl World {
@@ -103,7 +108,6 @@ impl World {
             complete: complete.into(),
             leaders: BTreeMap::new(),
             replaced: BTreeMap::new(),
-            unclean: None,
         };
         for name in PARTITIONS {
             (1..=BROKERS).for_each(|id| world.open(name, id));
@@ -113,7 +117,6 @@ impl World {
 
     fn take(&mut self, step: &Step) {
         let before = self.cluster.image.clone();
-        self.unclean = None;
         match step {
             Step::Command(line) => self.command(line),
             Step::CatchUp { partition, broker } => self.catch_up(PARTITIONS[*partition], *broker),
@@ -124,6 +127,13 @@ impl World {
                 self.propose(name, &isr);
             }
             Step::Commit { partition, min } => self.commit(PARTITIONS[*partition], *min),
+            Step::Flush { partition: index } => {
+                let name = PARTITIONS[*index];
+                if let [leader] = partition(&before, name).isr[..] {
+                    let _ = self.cluster.run(&format!("isr {leader} {name} {leader} flushed"));
+                }
+            }
+            Step::Report { partition } => self.report(PARTITIONS[*partition]),
             Step::ReplaceDisk { broker } => self.replace_disk(*broker),
             Step::Open { partition, broker } => self.open(PARTITIONS[*partition], *broker),
         }
@@ -143,8 +153,8 @@ impl World {
         let line = line.replace("whole", &earlier.unwrap_or(0).to_string());
         let _ = self.cluster.run(&line.replace("DISKS", &self.disks(id)));
         // Nobody knows how one has stopped that was forgotten.
-        if words.len() == 3 || earlier.is_none() {
-            self.unclean = Some(id);
+        // Only every second unclean restart loses data.
+        if (words.len() == 3 || earlier.is_none()) && self.cluster.commands.is_multiple_of(2) {
             self.lose(id);
         }
     }
@@ -186,11 +196,28 @@ impl World {
         }
     }
 
+    /// A complete log is longer than the others.
+    fn report(&mut self, name: &'static str) {
+        for id in partition(&self.cluster.image, name).replicas.clone() {
+            let number = disk(id, self.replaced.get(&id).copied().unwrap_or(0));
+            let present = [UNASSIGNED_DIRECTORY, directory(number.try_into().unwrap())];
+            let current = partition(&self.cluster.image, name);
+            let state = match current.directory(id) {
+                Some(assigned) if !present.contains(&assigned) => "absent",
+                _ if self.complete[name].contains(&id) => "0:2",
+                _ => "0:1",
+            };
+            if current.leader == NO_LEADER {
+                let _ = self.cluster.run(&format!("report {id} {name} {state}"));
+            }
+        }
+    }
+
     /// A live follower copies the leader's log and is in sync.
     fn catch_up(&mut self, name: &'static str, broker: i32) {
         let image = &self.cluster.image;
         let current = partition(image, name);
-        let may = image.brokers.is_active(broker) && current.has_replica(broker);
+        let may = leadership::may_lead(image, current, broker, None);
         if !may || current.leader == NO_LEADER || current.isr.contains(&broker) {
             return;
         }
@@ -214,8 +241,7 @@ impl World {
     /// commits nothing without those who are eligible, whatever its own settings say.
     fn commit(&mut self, name: &'static str, min: usize) {
         let current = partition(&self.cluster.image, name);
-        let is_enough = current.eligible_leader_replicas.is_empty()
-            && current.isr.len() >= current.in_sync_min(min);
+        let is_enough = !current.has_elr() && current.isr.len() >= current.in_sync_min(min);
         if current.leader != NO_LEADER && is_enough {
             let is_in_sync = |id: &i32| current.isr.contains(id);
             self.complete.get_mut(name).unwrap().retain(is_in_sync);
@@ -234,12 +260,14 @@ impl World {
         let leader = self.leaders.entry((name, now.leader_epoch)).or_insert(now.leader);
         assert_eq!(*leader, now.leader, "{name} has two leaders in one epoch: {now:?}");
         let complete = self.complete.get_mut(name).unwrap();
-        let mut safe = before.isr.iter().chain(&before.eligible_leader_replicas);
-        if before.leader == NO_LEADER && safe.all(|id| self.unclean == Some(*id)) {
-            // Everybody who was safe came back unclean: the last leader is the truth from now on.
-            assert_eq!(before.last_known_elr, [now.leader], "{name}: {before:?} -> {now:?}");
-            assert_eq!(now.leader_recovery_state, LEADER_RECOVERING);
-            *complete = [now.leader].into();
+        if before.leader == NO_LEADER && !before.is_safe(now.leader) {
+            let is_holder = |id: &i32| before.is_safe(*id) || before.last_known_elr.contains(id);
+            let is_unclean = now.leader_recovery_state == LEADER_RECOVERING;
+            if is_unclean || !complete.iter().any(is_holder) {
+                // Every holder lost data, so the new leader's log defines the partition from now on.
+                assert!(!complete.iter().any(is_holder), "{name}: {before:?} -> {now:?}");
+                *complete = [now.leader].into();
+            }
         }
         assert!(complete.contains(&now.leader), "{name} lost records: {before:?} -> {now:?}");
     }
@@ -255,9 +283,9 @@ fn check_shape(partition: &PartitionRegistration) {
     let distinct: BTreeSet<&i32> = replicas.iter().collect();
     assert!(distinct.len() == replicas.len() && !replicas.is_empty(), "{partition:?}");
     assert_eq!(partition.directories.len(), replicas.len(), "{partition:?}");
-    let followers = isr.iter().chain(elr);
+    let followers = isr.iter().chain(elr).chain(&partition.last_known_elr);
     let safe: BTreeSet<&i32> = followers.clone().collect();
-    assert_eq!(safe.len(), isr.len() + elr.len(), "in sync and eligible, or twice: {partition:?}");
+    assert_eq!(safe.len(), followers.clone().count(), "a replica is listed twice: {partition:?}");
     let moving = partition.adding_replicas.iter().chain(&partition.removing_replicas);
     assert!(followers.chain(moving).all(|id| replicas.contains(id)), "{partition:?}");
     assert!(partition.leader == NO_LEADER || isr.contains(&partition.leader), "{partition:?}");

@@ -9,8 +9,9 @@ use crate::command::{
     AlterClientQuotas, AlterConfigs, AlterPartitionReassignments, AlterUserScramCredentials,
     BrokerWish, ChangeDelegationToken, Command, ConfigChange, ConfigOperation, ConfigOperations,
     CreateDelegationToken, CreateTopics, ElectionType, FeatureUpdate, InSyncReplica, IsrChange,
-    NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
-    ReplicaDirectory, ScramDeletion, TokenChange, TopicRef, UpdateFeatures, UpgradeType,
+    LogEnd, LogReport, LogState, NewPartitions, NewTopic, PartitionRef, QuotaAlteration,
+    Reassignment, RegisterBroker, ReplicaDirectory, ReportLogs, ScramDeletion, TokenChange,
+    TopicRef, UpdateFeatures, UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -29,7 +30,9 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         },
         "register" => Command::RegisterBroker(register(&words, image)),
         "unregister" => Command::UnregisterBroker { broker_id: number(words[0]) },
-        "fence" | "unfence" | "heartbeat" | "isr" | "allocate" => of_broker(verb, &words, image),
+        "fence" | "unfence" | "heartbeat" | "isr" | "report" | "allocate" => {
+            of_broker(verb, &words, image)
+        }
         "elect" => elect(&words),
         "reassign" => reassign(&words),
         "tend" => Command::TendPartitions { prefer: words == ["prefer"] },
@@ -250,9 +253,32 @@ fn of_broker(verb: &str, words: &[&str], image: &MetadataImage) -> Command {
                 words[1..].split(|word| *word == "|").map(|words| isr(words, image)).collect();
             Command::AlterPartition { broker_id, broker_epoch, partitions }
         }
+        "report" => {
+            let logs = vec![log_report(&words[1..], image)];
+            Command::ReportLogs(ReportLogs { broker_id, broker_epoch, logs })
+        }
         "allocate" => Command::AllocateProducerIds { broker_id, broker_epoch },
         other => panic!("unknown command {other}"),
     }
+}
+
+/// `TOPIC-PARTITION absent|offline|LAST_EPOCH:END_OFFSET[:HIGH_WATERMARK] [late]`. A late report is from the
+/// previous leader epoch.
+fn log_report(words: &[&str], image: &MetadataImage) -> LogReport {
+    let PartitionRef { topic, partition_id } = partition(words[0]);
+    let topic = image.topics.by_name(&topic).unwrap();
+    let state = match words[1].split(':').collect::<Vec<_>>()[..] {
+        ["absent"] => LogState::Absent,
+        ["offline"] => LogState::Offline,
+        ref numbers => LogState::Present(LogEnd {
+            last_epoch: number(numbers[0]),
+            end_offset: number(numbers[1]),
+            high_watermark: numbers.get(2).map_or(0, |offset| number(offset)),
+        }),
+    };
+    let current = topic.partition(partition_id).unwrap().leader_epoch;
+    let leader_epoch = current - i32::from(words.contains(&"late"));
+    LogReport { topic_id: topic.id, partition_id, leader_epoch, state }
 }
 
 /// The epoch of a broker's registration; -1 without one.
@@ -319,7 +345,7 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
     Command::BrokerHeartbeat { broker_id, broker_epoch, applied, wish, offline_dirs, full_dirs }
 }
 
-/// `TOPIC-PARTITION BROKER[@EPOCH],... [leader-epoch=+N] [partition-epoch=-N]`, the epochs being
+/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [leader-epoch=+N] [partition-epoch=-N]`, the epochs being
 /// relative to the current ones.
 fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     let (name, partition_id) = words[0].rsplit_once('-').unwrap();
@@ -338,8 +364,9 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         leader_epoch: partition.map_or(0, |partition| partition.leader_epoch),
         partition_epoch: partition.map_or(0, |partition| partition.partition_epoch),
         isr: words[1].split(',').map(replica).collect(),
+        flushed: words.contains(&"flushed"),
     };
-    for word in words[2..].iter().filter(|word| **word != "stale") {
+    for word in words[2..].iter().filter(|word| !["stale", "flushed"].contains(word)) {
         match word.split_once('=').unwrap() {
             ("leader-epoch", by) => change.leader_epoch += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),

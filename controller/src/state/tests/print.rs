@@ -21,6 +21,7 @@ pub(super) fn outcome(outcome: &Outcome) -> String {
         Outcome::UnregisterBroker(result)
         | Outcome::FenceBroker(result)
         | Outcome::UnfenceBroker(result)
+        | Outcome::ReportLogs(result)
         | Outcome::ChangeVoters(result)
         | Outcome::AssignReplicasToDirs(result) => line(&mut out, "broker", result, |()| ok()),
         Outcome::BrokerHeartbeat(result) => line(&mut out, "broker", result, heartbeat),
@@ -241,7 +242,7 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         .unwrap();
         let lists = [
             ("elr", &partition.eligible_leader_replicas),
-            ("last known leader", &partition.last_known_elr),
+            ("last known elr", &partition.last_known_elr),
             ("adding", &partition.adding_replicas),
             ("removing", &partition.removing_replicas),
         ];

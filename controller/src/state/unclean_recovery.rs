@@ -1,0 +1,193 @@
+//! Unclean recovery (KIP-966): elects a leader by comparing logs when no ISR or ELR member can lead.
+//!
+//! A *holder* is a member of the ISR, the ELR or the last known ELR. Every holder had all committed records when
+//! it left the ISR, and nothing has been committed since. If only one of them lost data, the most complete holder
+//! therefore has every committed record.
+//!
+//! | reports of the holders | election |
+//! |---|---|
+//! | one is missing, or its log is offline | waits |
+//! | at least one has a log | the most complete log |
+//! | all lost their log directory | waits for all replicas, then the most complete log |
+//! | all replicas lost their log directory | an empty log, for internal topics only |
+//!
+//! An unclean election, by an operator or by `unclean.leader.election.enable`, does not wait for brokers that are
+//! down. It elects the most complete log among the others, or an empty one if none has a log.
+
+use std::collections::BTreeSet;
+
+use super::partition_update::{PartitionUpdate, Recovery};
+use super::{Context, checked_broker, leadership};
+use crate::command::{ApiError, LogEnd, LogReport, LogState, ReportLogs};
+use crate::image::MetadataImage;
+use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
+use crate::record::{MetadataRecord, PartitionChange};
+
+/// Elects leaders for the reported partitions where possible. The reports are already in [`Context::log_reports`].
+pub(super) fn report_logs(
+    image: &MetadataImage,
+    request: &ReportLogs,
+    context: &Context<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    checked_broker(image, request.broker_id, request.broker_epoch)?;
+    let mut seen = BTreeSet::new();
+    for log in request.logs.iter().filter(|log| seen.insert((log.topic_id, log.partition_id))) {
+        let change = change_for_report(image, request.broker_id, log, context);
+        out.extend(change.map(MetadataRecord::PartitionChange));
+    }
+    Ok(())
+}
+
+fn change_for_report(
+    image: &MetadataImage,
+    broker_id: i32,
+    log: &LogReport,
+    context: &Context<'_>,
+) -> Option<PartitionChange> {
+    let topic = image.topics.by_id(&log.topic_id)?;
+    let partition = topic.partition(log.partition_id)?;
+    let may_lead = |id| leadership::may_lead(image, partition, id, None);
+    let config = context.rules.election(&image.configs, &topic.name);
+    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    if partition.leader == NO_LEADER {
+        update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
+    } else if partition.leader == broker_id
+        && !leadership::has_directory(image, partition, broker_id)
+    {
+        // A sole replica stays the leader across a restart, even if its log directory is gone.
+        update.isr.retain(|id| *id != broker_id);
+    } else {
+        return None;
+    }
+    update.change(topic.id, log.partition_id)
+}
+
+/// Returns the replica to elect for a leaderless partition, or `None` if the election has to wait.
+/// `allow_data_loss` is true for an unclean election.
+pub(super) fn choose(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    partition_id: i32,
+    allow_data_loss: bool,
+    context: &Context<'_>,
+) -> Option<Recovery> {
+    let partition = topic.partition(partition_id)?;
+    let replica = |id: &i32| {
+        let report = context.log_reports.get(image, topic.id, partition_id, *id);
+        Replica::new(image, partition, *id, report)
+    };
+    let replicas: Vec<Replica> = partition.replicas.iter().map(replica).collect();
+    // A running broker reports within milliseconds, and its log may be the most complete one.
+    if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
+        return None;
+    }
+    let is_internal = context.rules.internal_replication_factor(&topic.name).is_some();
+    automatic(&replicas, is_internal)
+        .or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
+}
+
+/// A replica of a leaderless partition.
+#[derive(Clone, Copy, Debug)]
+struct Replica {
+    id: i32,
+    is_holder: bool,
+    /// A reassignment is adding the replica, so it may never have had any records.
+    is_new: bool,
+    /// The broker is unfenced and not shutting down.
+    is_active: bool,
+    /// `None` until the broker has reported.
+    log: Option<LogState>,
+}
+
+impl Replica {
+    fn new(
+        image: &MetadataImage,
+        partition: &PartitionRegistration,
+        id: i32,
+        report: Option<LogState>,
+    ) -> Self {
+        // The report must agree with the directory assignment. A log that is absent from an existing directory is
+        // damaged, and a log in another directory is usable once the broker has registered that directory.
+        let log = report.map(|log| match (log, leadership::has_directory(image, partition, id)) {
+            (LogState::Present(_), true) | (LogState::Absent, false) => log,
+            _ => LogState::Offline,
+        });
+        Replica {
+            id,
+            is_holder: partition.is_safe(id) || partition.last_known_elr.contains(&id),
+            is_new: partition.adding_replicas.contains(&id),
+            is_active: image.brokers.is_active(id),
+            log,
+        }
+    }
+
+    fn position(&self) -> Option<LogEnd> {
+        match self.log? {
+            LogState::Present(position) => Some(position),
+            LogState::Absent | LogState::Offline => None,
+        }
+    }
+
+    fn is_absent(&self) -> bool {
+        self.log == Some(LogState::Absent)
+    }
+
+    /// Returns whether the contents of the log are known.
+    fn is_known(&self) -> bool {
+        self.position().is_some() || self.is_absent()
+    }
+}
+
+/// The election that needs no permission, because waiting longer cannot bring back any committed record.
+fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
+    if replicas.iter().any(|replica| replica.is_holder && !replica.is_known()) {
+        return None;
+    }
+    let best = most_complete(replicas.iter());
+    if replicas.iter().any(|replica| replica.is_holder && replica.position().is_some()) {
+        return best.filter(|best| best.is_active).map(|best| Recovery::Complete(best.id));
+    }
+    if !replicas.iter().all(Replica::is_known) {
+        return None;
+    }
+    // A missing directory may only be unmounted, so an operator decides before all records are given up.
+    let has_survivor = replicas.iter().any(|one| !one.is_new && one.position().is_some());
+    match best {
+        Some(best) if has_survivor || is_internal => {
+            best.is_active.then_some(Recovery::Incomplete(best.id))
+        }
+        None if is_internal => unclean(replicas),
+        _ => None,
+    }
+}
+
+/// The best choice among the running brokers.
+fn unclean(replicas: &[Replica]) -> Option<Recovery> {
+    let active = replicas.iter().filter(|replica| replica.is_active);
+    let best = most_complete(active.clone()).map(|best| Recovery::Incomplete(best.id));
+    best.or_else(|| active.clone().find(|one| one.is_absent()).map(|one| Recovery::Empty(one.id)))
+}
+
+/// Returns the replica with the most complete log; the first one in the assignment wins a tie.
+///
+/// A replica that is no holder can end with uncommitted records of a newer leader epoch than the last committed
+/// record. It therefore replaces a holder only if it provably has all of that holder's committed records.
+fn most_complete<'a>(
+    replicas: impl DoubleEndedIterator<Item = &'a Replica> + Clone,
+) -> Option<&'a Replica> {
+    let logs = replicas.rev().filter_map(|replica| Some((replica, replica.position()?)));
+    // A log whose records were all deleted has no last epoch, but everything before its end was committed.
+    let emptied = logs.clone().filter(|(replica, log)| replica.is_holder && log.last_epoch < 0);
+    let committed = emptied.map(|(_, log)| log.end_offset).max().unwrap_or(0);
+    let logs = logs.filter(move |(_, log)| log.end_offset >= committed);
+    let rank = |(_, log): &(&Replica, LogEnd)| (log.last_epoch, log.end_offset);
+    let holder = logs.clone().filter(|(replica, _)| replica.is_holder).max_by_key(rank);
+    let candidates = logs.filter(|(replica, log)| {
+        replica.is_holder
+            || holder.is_none_or(|(_, held)| {
+                log.last_epoch == held.last_epoch || log.high_watermark >= held.end_offset
+            })
+    });
+    candidates.max_by_key(|one| (rank(one), one.0.is_holder)).map(|(replica, _)| replica)
+}

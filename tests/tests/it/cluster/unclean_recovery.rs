@@ -1,0 +1,155 @@
+//! Overlapping failures after which no replica is known to be complete (unclean recovery, KIP-966).
+
+use std::process::Command;
+
+use tests::client::Client;
+use tests::cluster::{Cluster, NODES, wait_until};
+use tests::disk::LoopDisk;
+use tests::environment::barnabas_binary;
+use tests::numbered::Numbered;
+use tests::tool::{Answer, output_of};
+use tests::topics::{create_topic, create_topic_on};
+
+const TOPIC: &str = "recovery";
+
+/// Nodes 2 and 3 each lead at least one partition.
+const PARTITIONS: i32 = 3;
+
+const RECORDS: usize = 1_000;
+
+fn barnabas(cluster: &Cluster, words: &str) -> Answer {
+    let mut command = Command::new(barnabas_binary());
+    output_of(command.args(words.split(' ')).args(["--bootstrap", &cluster.bootstrap()]), "")
+}
+
+fn produce(load: &mut Numbered) {
+    load.produce_until_acked(RECORDS);
+    load.finish();
+}
+
+fn create_and_produce(cluster: &Cluster) -> Numbered {
+    let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, PARTITIONS, &[]);
+    let mut load = Numbered::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
+    produce(&mut load);
+    load
+}
+
+fn start(cluster: &mut Cluster, ids: &[i32]) {
+    ids.iter().for_each(|id| cluster.launch(*id));
+    ids.iter().for_each(|id| cluster.wait_until_serving(*id));
+}
+
+/// Makes the next start of a killed node unclean, as a container restart does.
+fn remove_running_marker(cluster: &Cluster, id: i32) {
+    storage::files::running_marker::remove(&cluster.data_of(id)).expect("the marker is removable");
+}
+
+/// Node 1 is stopped, node 2 loses power, and node 3 has every record but returns last.
+fn power_failure_while_a_node_is_down(min_insync_replicas: &str) {
+    let Some(disk) = LoopDisk::new(256) else { return };
+    let mut cluster = Cluster::new(&[("min.insync.replicas", min_insync_replicas)]);
+    cluster.move_to(2, &disk.path());
+    cluster.start_all();
+    let mut load = create_and_produce(&cluster);
+    cluster.stop(1);
+    produce(&mut load);
+    cluster.freeze(2);
+    disk.cut_power();
+    cluster.kill(2);
+    cluster.kill(3);
+    remove_running_marker(&cluster, 3);
+    disk.restore_power();
+
+    start(&mut cluster, &[1, 2]);
+    cluster.wait_until_missed(3);
+    start(&mut cluster, &[3]);
+    cluster.wait_until_whole();
+    load.check(&cluster.bootstrap());
+    cluster.stop_together(&NODES);
+}
+
+#[test]
+fn a_replica_that_lost_power_does_not_replace_an_intact_one() {
+    power_failure_while_a_node_is_down("2");
+}
+
+#[test]
+fn durability_does_not_depend_on_min_insync_replicas() {
+    power_failure_while_a_node_is_down("1");
+}
+
+#[test]
+fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
+    let mut cluster = Cluster::start(&[]);
+    let load = create_and_produce(&cluster);
+    for id in NODES {
+        cluster.freeze(id);
+    }
+    for id in NODES {
+        cluster.kill(id);
+        remove_running_marker(&cluster, id);
+    }
+    cluster.wipe(3);
+    // Node 3 registers last, so it is the last member of every ISR.
+    cluster.start_all();
+    cluster.wait_until_whole();
+    load.check(&cluster.bootstrap());
+    cluster.stop_together(&NODES);
+}
+
+#[test]
+fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
+    let mut cluster = Cluster::start(&[]);
+    let mut load = create_and_produce(&cluster);
+    cluster.stop(1);
+    produce(&mut load);
+    cluster.freeze(2);
+    cluster.kill(3);
+    cluster.kill(2);
+    if !cluster.data_of(2).join(storage::files::running_marker::RUNNING_MARKER_FILE).exists() {
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").expect("Linux");
+        let version: Vec<u32> = release.split('.').map_while(|part| part.parse().ok()).collect();
+        assert!(version < vec![6, 8], "Linux {release} supports the marker, but there is none");
+        return;
+    }
+    start(&mut cluster, &[1, 2]);
+    produce(&mut load);
+    load.check(&cluster.bootstrap());
+}
+
+#[test]
+fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
+    let mut cluster = Cluster::start(&[("offsets.topic.replication.factor", "1")]);
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    for topic in ["manual", "allowed"] {
+        create_topic_on(&mut client, topic, &[3]);
+    }
+    let _ =
+        barnabas(&cluster, "config set --topic allowed unclean.leader.election.enable=true").ok();
+    let _ = cluster.coordinator("creates-the-offsets-topic", -1);
+    cluster.wait_until_whole();
+    cluster.kill(3);
+    cluster.wipe(3);
+    cluster.start_all();
+
+    wait_until("only the topic that needs an operator is offline", || {
+        let topics = cluster.metadata(3, None)?.topics.into_iter();
+        let offline = topics.filter(|topic| topic.partitions.iter().any(|one| one.leader_id < 0));
+        let names: Vec<_> = offline.filter_map(|topic| topic.name).collect();
+        (names == ["manual"]).then_some(())
+    });
+    let line = cluster.broker(3).process().wait_for_line("Unclean leader election");
+    assert!(line.contains("ERROR"), "{line}");
+    wait_until("doctor names the command", || {
+        let report = barnabas(&cluster, "doctor").stdout;
+        let is_named = report.contains("manual-0") && report.contains("cluster elect --unclean");
+        (is_named && !report.contains("start the broker")).then_some(())
+    });
+    let _ = barnabas(&cluster, "cluster elect manual --unclean --yes").ok();
+    for topic in ["manual", "allowed"] {
+        let mut load = Numbered::new(&cluster.bootstrap(), topic, 1);
+        produce(&mut load);
+        load.check(&cluster.bootstrap());
+    }
+    cluster.stop_together(&NODES);
+}
