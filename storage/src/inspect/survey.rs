@@ -13,7 +13,6 @@ use crate::log::producer_state::snapshot;
 use crate::log_manager::folders::{Folder, classify};
 
 const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
-const PRODUCER_SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The folders of one log directory.
 #[derive(Debug, Default)]
@@ -67,7 +66,7 @@ pub fn open_transactions(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<OpenTransact
     let offsets = offsets.filter_map(|entry| base_offset(&entry.name, PRODUCER_SNAPSHOT_SUFFIX));
     let Some(newest) = offsets.max() else { return Ok(Vec::new()) };
     let path = dir.join(format!("{newest:020}{PRODUCER_SNAPSHOT_SUFFIX}"));
-    let bytes = read_file(fs, &path, PRODUCER_SNAPSHOT_BYTES_MAX)?;
+    let bytes = read_file(fs, &path, snapshot::SNAPSHOT_BYTES_MAX)?;
     let entries = snapshot::decode(&bytes).map_err(|error| {
         io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display()))
     })?;
@@ -75,7 +74,10 @@ pub fn open_transactions(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<OpenTransact
         let first_offset = entry.current_txn_first_offset()?;
         Some(OpenTransaction { producer_id: entry.producer_id(), first_offset })
     });
-    Ok(open.collect())
+    let mut open: Vec<_> = open.collect();
+    // A producer has one entry for each retained batch.
+    open.dedup_by_key(|transaction| transaction.producer_id);
+    Ok(open)
 }
 
 #[cfg(test)]

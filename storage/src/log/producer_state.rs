@@ -179,11 +179,12 @@ impl ProducerStateManager {
         now_ms: i64,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let producers: HashMap<i64, ProducerStateEntry> = entries
-            .into_iter()
-            .filter(|entry| !entry.is_expired(now_ms, producer_id_expiration_ms))
-            .map(|entry| (entry.producer_id(), entry))
-            .collect();
+        let mut producers: HashMap<i64, ProducerStateEntry> = HashMap::new();
+        for entry in entries {
+            let known = producers.entry(entry.producer_id());
+            known.and_modify(|known| known.merge(&entry)).or_insert(entry);
+        }
+        producers.retain(|_, entry| !entry.is_expired(now_ms, producer_id_expiration_ms));
         let open = |entry: &ProducerStateEntry| {
             entry.current_txn_first_offset().map(|first| (first, entry.producer_id()))
         };

@@ -21,8 +21,6 @@ use crate::segment::scan::BatchAt;
 use crate::segment::{Segment, SegmentError};
 
 pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
-/// Larger than any snapshot of as many producers as are kept.
-const SNAPSHOT_BYTES_MAX: u64 = 32 << 20;
 /// A log of this size is read about as fast as a snapshot.
 const REPLAYED_BYTES_MAX: u64 = 64 << 10;
 /// Control batches hold one small record; a larger one is not read.
@@ -160,7 +158,8 @@ fn read(
     fs: &dyn Fs,
     path: &Path,
 ) -> Result<Vec<crate::log::producer_state::ProducerStateEntry>, String> {
-    let bytes = read_file(fs, path, SNAPSHOT_BYTES_MAX).map_err(|error| error.to_string())?;
+    let bytes =
+        read_file(fs, path, snapshot::SNAPSHOT_BYTES_MAX).map_err(|error| error.to_string())?;
     snapshot::decode(&bytes).map_err(|error| error.to_string())
 }
 

@@ -10,6 +10,7 @@ mod handles;
 mod recovery;
 mod replicas;
 mod retention;
+mod retries;
 mod transactions;
 
 use std::path::Path;

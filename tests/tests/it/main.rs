@@ -20,6 +20,7 @@ mod exactly_once;
 mod files;
 mod golden;
 mod hostile;
+mod idempotence;
 mod import;
 mod page;
 mod queues;

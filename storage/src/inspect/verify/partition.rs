@@ -24,7 +24,6 @@ use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::producer_state::snapshot;
 
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
-const SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
 
 /// Bytes of the `.log` files of a partition.
 pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
@@ -241,7 +240,7 @@ fn small_file(fs: &dyn Fs, dir: &Path, name: &str, end: Option<i64>, report: &mu
 type Found = Result<(), (Option<u64>, String)>;
 
 fn check_snapshot(fs: &dyn Fs, file: &Path, offset: i64, end: Option<i64>) -> Found {
-    let bytes = match read_file(fs, file, SNAPSHOT_BYTES_MAX) {
+    let bytes = match read_file(fs, file, snapshot::SNAPSHOT_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read.map_err(|error| (None, error.to_string()))?,
     };

@@ -63,7 +63,7 @@ impl ProducerStateEntry {
         }
     }
 
-    /// A producer as a snapshot describes it: with its last batch only.
+    /// Creates a producer from one snapshot entry, which describes at most one batch.
     pub fn from_snapshot(
         producer_id: i64,
         producer_epoch: i16,
@@ -83,6 +83,13 @@ impl ProducerStateEntry {
             entry.push_batch(batch);
         }
         entry
+    }
+
+    /// Applies the next snapshot entry of the same producer, and keeps the batches of earlier ones.
+    pub(super) fn merge(&mut self, next: &Self) {
+        self.change_epoch(next.producer_epoch);
+        next.batches().iter().for_each(|batch| self.push_batch(*batch));
+        *self = Self { batches: self.batches, batches_len: self.batches_len, ..next.clone() };
     }
 
     pub fn producer_id(&self) -> i64 {

@@ -5,11 +5,15 @@
 //! entry: producer id i64, epoch i16, last sequence i32, last offset i64, offset delta i32,
 //!        timestamp i64, coordinator epoch i32, current transaction's first offset i64 (-1: none)
 //! ```
-//! All big-endian. The CRC-32C covers everything after it. Only the last batch of a producer is
-//! kept. Entries are written in order of producer id (Kafka's order is that of a hash map), so
-//! that equal states give equal files.
+//! All big-endian. The CRC-32C covers everything after it. Entries are written in order of producer
+//! id (Kafka's order is that of a hash map), so that equal states give equal files.
+//!
+//! An entry describes one batch. Kafka writes only the last batch of each producer, so it does not
+//! recognise a retry of the four batches before it after a restart. This module writes one entry
+//! for each retained batch, oldest first. Kafka and earlier releases load entries into a map by
+//! producer id, so they end up with the last entry, which is the one that they would have written.
 
-use protocol_codec::records::header::crc32c;
+use protocol_codec::records::header::{NO_SEQUENCE, crc32c};
 use thiserror::Error;
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager};
@@ -19,6 +23,14 @@ const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const HEADER_LEN: usize = 10;
 const ENTRY_LEN: usize = 46;
+
+/// The largest snapshot that is read. [`PRODUCERS_MAX`](super::PRODUCERS_MAX) producers with five
+/// batches each take 58 MiB; the rest is for producers with an open transaction.
+pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
+
+/// The batch fields of a producer that has written no batch in its current epoch.
+const NO_BATCH: BatchMetadata =
+    BatchMetadata { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1 };
 
 /// Why bytes are not a producer snapshot.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -40,19 +52,20 @@ pub fn encode(state: &ProducerStateManager) -> Vec<u8> {
     let mut entries: Vec<&ProducerStateEntry> = state.active_producers().collect();
     entries.sort_unstable_by_key(|entry| entry.producer_id());
 
-    let mut body = Vec::with_capacity(HEADER_LEN - CRC_END + entries.len() * ENTRY_LEN);
+    let count: usize = entries.iter().map(|entry| entry.batches().len().max(1)).sum();
+    let mut body = Vec::with_capacity(HEADER_LEN - CRC_END + count * ENTRY_LEN);
     // PRODUCERS_MAX keeps the count far below i32::MAX.
-    let count = i32::try_from(entries.len()).unwrap_or(i32::MAX);
-    body.extend_from_slice(&count.to_be_bytes());
+    body.extend_from_slice(&i32::try_from(count).unwrap_or(i32::MAX).to_be_bytes());
     for entry in entries {
-        body.extend_from_slice(&entry.producer_id().to_be_bytes());
-        body.extend_from_slice(&entry.producer_epoch().to_be_bytes());
-        body.extend_from_slice(&entry.last_sequence().to_be_bytes());
-        body.extend_from_slice(&entry.last_data_offset().to_be_bytes());
-        body.extend_from_slice(&entry.last_offset_delta().to_be_bytes());
-        body.extend_from_slice(&entry.last_timestamp().to_be_bytes());
-        body.extend_from_slice(&entry.coordinator_epoch().to_be_bytes());
-        body.extend_from_slice(&entry.current_txn_first_offset().unwrap_or(-1).to_be_bytes());
+        let (last, earlier) = entry.batches().split_last().unwrap_or((&NO_BATCH, &[]));
+        for batch in earlier {
+            // Kafka drops expired entries one by one. An earlier entry must not outlive the last
+            // one, or Kafka would take its sequence number for the current one.
+            let timestamp = batch.timestamp.min(entry.last_timestamp());
+            encode_entry(&mut body, entry, &BatchMetadata { timestamp, ..*batch });
+        }
+        let timestamp = entry.last_timestamp();
+        encode_entry(&mut body, entry, &BatchMetadata { timestamp, ..*last });
     }
 
     let mut file = Vec::with_capacity(CRC_END + body.len());
@@ -62,7 +75,21 @@ pub fn encode(state: &ProducerStateManager) -> Vec<u8> {
     file
 }
 
-/// The producers that `file` holds. Bytes after the last entry are covered by the CRC and, as in
+fn encode_entry(body: &mut Vec<u8>, producer: &ProducerStateEntry, batch: &BatchMetadata) {
+    body.extend_from_slice(&producer.producer_id().to_be_bytes());
+    body.extend_from_slice(&producer.producer_epoch().to_be_bytes());
+    body.extend_from_slice(&batch.last_sequence.to_be_bytes());
+    body.extend_from_slice(&batch.last_offset.to_be_bytes());
+    body.extend_from_slice(&batch.offset_delta.to_be_bytes());
+    body.extend_from_slice(&batch.timestamp.to_be_bytes());
+    body.extend_from_slice(&producer.coordinator_epoch().to_be_bytes());
+    body.extend_from_slice(&producer.current_txn_first_offset().unwrap_or(-1).to_be_bytes());
+}
+
+/// Returns the entries of `file` in file order, each with at most one batch.
+/// [`ProducerStateManager::from_entries`] merges the entries of a producer.
+///
+/// Bytes after the last entry are covered by the CRC and, as in
 /// Kafka, otherwise ignored.
 pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     let len = file.len();

@@ -299,23 +299,42 @@ const KAFKAS_SNAPSHOT: [&str; 4] = [
 ];
 
 #[test]
-fn a_snapshot_keeps_the_last_batch_of_every_producer() {
+fn a_snapshot_keeps_all_retained_batches_in_kafkas_format() {
     let mut state = with_sequences(3, 0, 9);
     state.update(&ProducerBatch { producer_id: 2, is_transactional: true, ..batch(0, 0, 4) }, 20);
     let marker =
         EndTxnMarker { producer_id: 3, producer_epoch: 1, coordinator_epoch: 2, timestamp: 5 };
     state.end_transaction(&marker, 24);
     let bytes = snapshot::encode(&state);
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let entries = snapshot::decode(&bytes).unwrap();
+    assert_eq!(bytes.len(), 10 + 46 * entries.len());
+
+    // Kafka keeps the last entry of each producer.
+    let last: BTreeMap<_, _> = entries.iter().map(|e| (e.producer_id(), e.clone())).collect();
+    let in_kafka = ProducerStateManager::from_entries(last.into_values().collect(), 0, i64::MAX);
+    let hex: String = snapshot::encode(&in_kafka).iter().map(|b| format!("{b:02x}")).collect();
     assert_eq!(hex, KAFKAS_SNAPSHOT.concat());
-    let back = ProducerStateManager::from_entries(snapshot::decode(&bytes).unwrap(), 0, i64::MAX);
+
+    let back = ProducerStateManager::from_entries(entries, 0, i64::MAX);
     assert_eq!(back.len(), 3);
-    assert_eq!(back.entry(PID).unwrap().batches(), &state.entry(PID).unwrap().batches()[4..]);
-    assert_eq!(back.entry(2), state.entry(2));
-    assert_eq!(back.entry(3), state.entry(3));
+    for producer_id in [2, 3, PID] {
+        assert_eq!(back.entry(producer_id), state.entry(producer_id));
+    }
     assert_eq!(snapshot::encode(&back), bytes);
     let expired = ProducerStateManager::from_entries(snapshot::decode(&bytes).unwrap(), 1_001, 1);
     assert_eq!(expired.active_producers().map(|e| e.producer_id()).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn a_producer_in_a_snapshot_expires_by_its_last_batch() {
+    let mut state = ProducerStateManager::new();
+    for (sequence, max_timestamp) in (0..).zip([10, 9_000, 1_000]) {
+        state.update(&ProducerBatch { max_timestamp, ..batch(0, sequence, 1) }, sequence.into());
+    }
+    let entries = snapshot::decode(&snapshot::encode(&state)).unwrap();
+    assert!(entries.iter().all(|entry| entry.is_expired(1_500, 500)), "Kafka would keep one");
+    let back = ProducerStateManager::from_entries(entries, 1_499, 500);
+    assert_eq!(back.entry(PID).unwrap().batches().len(), 3);
 }
 
 #[test]
