@@ -52,6 +52,7 @@ impl ToErrorCode for ProducerStateError {
             | ProducerStateError::NewEpochNotAtZero { .. } => ErrorCode::OutOfOrderSequenceNumber,
             ProducerStateError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             ProducerStateError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
+            ProducerStateError::StaleMarker { .. } => ErrorCode::DuplicateSequenceNumber,
             ProducerStateError::TransactionCoordinatorFenced { .. } => {
                 ErrorCode::TransactionCoordinatorFenced
             }

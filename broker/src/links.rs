@@ -18,6 +18,9 @@ pub type Place = (StrBytes, i32);
 pub struct Links(Mutex<HashMap<i32, Client>>);
 
 /// Asks the leader of partitions, for as long as it leads all of them.
+///
+/// After an error the request may still be delivered, at any later time. The receiver must be able to
+/// reject it: docs/PROOFS.md lists the fence of each request.
 pub async fn ask_leader<R: Request>(
     broker: &Broker,
     leader: i32,

@@ -53,7 +53,9 @@ pub use log::append::{AppendError, Appended, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 pub use log::high_watermark::{Committed, Durable, NotDurable};
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
-pub use log::producer_state::{ProducerBatch, TransactionVersion};
+pub use log::producer_state::{
+    MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
+};
 pub use log::read::{FileRegion, ReadError, Slices};
 pub use log::together::together;
 pub use log::transactions::{CommittedRead, EndTransaction};

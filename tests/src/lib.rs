@@ -31,6 +31,7 @@ pub mod numbered;
 pub mod numbers;
 pub mod ports;
 pub mod process;
+pub mod proxy;
 pub mod secured;
 pub mod share_member;
 pub mod tool;

@@ -1,6 +1,7 @@
 //! WriteTxnMarkers: a transaction coordinator, or an administrator who ends a hanging transaction, has
 //! leaders write how it has ended.
 
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::write_txn_markers::{
     Request, Response, WritableTxnMarker, WritableTxnMarkerPartitionResult,
     WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -41,18 +42,26 @@ async fn write(
             coordinator_epoch: marker.coordinator_epoch,
         },
         version: TransactionVersion(marker.transaction_version.into()),
+        fence: None,
     };
+    let partition_count = marker.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
+    let is_valid = [0, partition_count].contains(&marker.barnabas_fences.len());
+    let mut fences = marker.barnabas_fences.iter().map(markers::decode_fence);
     let mut topics = Vec::with_capacity(marker.topics.len());
     for topic in marker.topics {
-        let places: Vec<_> =
-            topic.partition_indexes.iter().map(|index| (topic.name.clone(), *index)).collect();
-        let errors = if is_allowed {
-            markers::write(broker, &end, &places).await
+        let destination = |index: &i32| ((topic.name.clone(), *index), fences.next());
+        let destinations: Vec<_> = topic.partition_indexes.iter().map(destination).collect();
+        let errors = if !is_allowed {
+            vec![Resource::Cluster.denied(); destinations.len()]
+        } else if !is_valid {
+            vec![ErrorCode::InvalidRequest; destinations.len()]
         } else {
-            vec![Resource::Cluster.denied(); places.len()]
+            markers::write(broker, &end, &destinations).await
         };
-        let partitions = places.into_iter().zip(errors).map(|((_, partition_index), error)| {
-            WritableTxnMarkerPartitionResult { partition_index, error_code: error.into() }
+        let results = topic.partition_indexes.into_iter().zip(errors);
+        let partitions = results.map(|(partition_index, error)| WritableTxnMarkerPartitionResult {
+            partition_index,
+            error_code: error.into(),
         });
         let partitions = partitions.collect();
         topics.push(WritableTxnMarkerTopicResult { name: topic.name, partitions });

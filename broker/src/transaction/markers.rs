@@ -4,25 +4,24 @@
 //! transactional id; a second one changes nothing. A partition that is gone needs none, and one that
 //! knows a newer producer or coordinator has its marker already.
 //!
-//! Nobody finishes a transaction while another marker for it may be on its way ([`turns`]): the producer's
-//! next transaction has the same epoch, and that marker would end it. For the same reason a connection that is
-//! given up delivers nothing more. What remains, until each transaction has its own epoch
-//! (`transaction.version` 2): a marker that waits before the frozen process of a leader, or one for a leader
-//! that loses its partition and has it back before the marker arrives.
+//! A request can arrive arbitrarily late or twice, when the producer's next transaction has the same epochs.
+//! Each attempt therefore carries a [`MarkerFence`], which lets the leader reject it once a later attempt
+//! has succeeded. That requires the attempts for a transactional ID to be made one at a time ([`turns`]).
 
 mod turns;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol_codec::messages::write_txn_markers::{
-    Request, WritableTxnMarker, WritableTxnMarkerTopic,
+    BarnabasMarkerFence, Request, WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{ErrorCode, StrBytes};
-use storage::{EndTransaction, RequiredAcks, together};
+use storage::{EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, together};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -45,6 +44,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The version in which brokers of one release tell each other.
 const VERSION: i16 = 2;
+
+/// The next [`MarkerAttempt::sequence`] of this process.
+static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
+
+/// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
+pub type Destination = (Place, Option<MarkerFence>);
 
 /// Does what the coordinator orders, until it stops. To be spawned once.
 pub async fn run(broker: Arc<Broker>) {
@@ -93,6 +98,7 @@ async fn tell(broker: Arc<Broker>, ordered: Ordered<Markers>) {
         producer_epoch: order.producer.epoch,
         marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
         version: order.version,
+        fence: None,
     };
     let of_topic = |(topic, partitions): (&StrBytes, &std::collections::BTreeSet<i32>)| {
         let topic = topic.clone();
@@ -120,23 +126,30 @@ async fn tell(broker: Arc<Broker>, ordered: Ordered<Markers>) {
 /// Tells each leader once; gives back the partitions that still lack their marker.
 async fn tell_leaders(broker: &Arc<Broker>, end: EndTransaction, places: Vec<Place>) -> Vec<Place> {
     let image = broker.image();
-    let mut by_leader: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
-    for (topic, index) in places {
-        let partition = image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
-        if let Some(partition) = partition {
-            by_leader.entry(partition.leader).or_default().push((topic, index));
-        }
+    let sequence = NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed);
+    let attempt = MarkerAttempt { broker_epoch: broker.epoch(), sequence };
+    let mut by_leader: BTreeMap<i32, Vec<Destination>> = BTreeMap::new();
+    for (name, index) in places {
+        let Some(topic) = image.topics.by_name(&name) else { continue };
+        let Some(partition) = topic.partition(index) else { continue };
+        let target = MarkerTarget {
+            topic_id: topic.id,
+            leader_epoch: partition.leader_epoch,
+            broker_epoch: image.brokers.get(partition.leader).map_or(-1, |leader| leader.epoch),
+        };
+        let destination = ((name, index), Some(MarkerFence { target, attempt }));
+        by_leader.entry(partition.leader).or_default().push(destination);
     }
     let mut told = JoinSet::new();
-    for (leader, places) in by_leader {
+    for (leader, destinations) in by_leader {
         let broker = broker.clone();
         told.spawn(async move {
             let errors = if leader == broker.node_id() {
-                write(&broker, &end, &places).await
+                write(&broker, &end, &destinations).await
             } else {
-                send(&broker, leader, &end, &places).await
+                send(&broker, leader, &end, &destinations).await
             };
-            let places = places.into_iter().zip(errors);
+            let places = destinations.into_iter().map(|(place, _)| place).zip(errors);
             places.filter(|(_, error)| !needs_no_marker(*error)).map(|(place, _)| place).collect()
         });
     }
@@ -157,11 +170,12 @@ async fn send(
     broker: &Broker,
     leader: i32,
     end: &EndTransaction,
-    places: &[Place],
+    destinations: &[Destination],
 ) -> Vec<ErrorCode> {
+    let places: Vec<Place> = destinations.iter().map(|(place, _)| place.clone()).collect();
     let failed = |error: ErrorCode| vec![error; places.len()];
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
-    for (name, index) in places {
+    for (name, index) in &places {
         match topics.last_mut().filter(|topic| topic.name == *name) {
             Some(topic) => topic.partition_indexes.push(*index),
             None => topics.push(WritableTxnMarkerTopic {
@@ -177,9 +191,13 @@ async fn send(
         topics,
         coordinator_epoch: end.marker.coordinator_epoch,
         transaction_version: i8::try_from(end.version.0).unwrap_or_default(),
+        barnabas_fences: destinations
+            .iter()
+            .filter_map(|(_, fence)| fence.map(encode_fence))
+            .collect(),
     };
     let request = Request { markers: vec![marker] };
-    match ask_leader(broker, leader, places, VERSION, &request).await {
+    match ask_leader(broker, leader, &places, VERSION, &request).await {
         Ok(answer) => {
             let topics = answer.markers.into_iter().flat_map(|marker| marker.topics);
             let told = topics.flat_map(|topic| {
@@ -197,15 +215,46 @@ async fn send(
     }
 }
 
+fn encode_fence(MarkerFence { target, attempt }: MarkerFence) -> BarnabasMarkerFence {
+    BarnabasMarkerFence {
+        topic_id: target.topic_id,
+        leader_epoch: target.leader_epoch,
+        leader_broker_epoch: target.broker_epoch,
+        sender_broker_epoch: attempt.broker_epoch,
+        sequence: attempt.sequence,
+    }
+}
+
+/// Converts a fence from its form in a WriteTxnMarkers request.
+pub fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
+    MarkerFence {
+        target: MarkerTarget {
+            topic_id: fence.topic_id,
+            leader_epoch: fence.leader_epoch,
+            broker_epoch: fence.leader_broker_epoch,
+        },
+        attempt: MarkerAttempt {
+            broker_epoch: fence.sender_broker_epoch,
+            sequence: fence.sequence,
+        },
+    }
+}
+
 /// Writes markers into partitions that are led here, and waits until they are committed; one error for
 /// each partition.
-pub async fn write(broker: &Broker, end: &EndTransaction, places: &[Place]) -> Vec<ErrorCode> {
+pub async fn write(
+    broker: &Broker,
+    end: &EndTransaction,
+    destinations: &[Destination],
+) -> Vec<ErrorCode> {
     // All are written before one is waited for.
-    let begin = |place| begin_write(broker, end, place);
-    let writing: Vec<_> = together(|| places.iter().map(begin).collect());
-    let mut errors = Vec::with_capacity(places.len());
+    let begin = |(place, fence): &Destination| {
+        begin_write(broker, &EndTransaction { fence: *fence, ..*end }, place)
+    };
+    let writing: Vec<_> = together(|| destinations.iter().map(begin).collect());
+    let mut errors = Vec::with_capacity(destinations.len());
     for written in writing {
-        errors.push(match written {
+        let error = match written {
             Ok(Writing::Log(committed)) => committed.await.unwrap_or(ErrorCode::KafkaStorageError),
             Ok(Writing::Offsets(waiter)) => match parked(Ok(waiter)).await {
                 Ok(Answer::TransactionEnded(ended)) => ended.err().unwrap_or(ErrorCode::None),
@@ -213,7 +262,11 @@ pub async fn write(broker: &Broker, end: &EndTransaction, places: &[Place]) -> V
                 Err(error) => as_leader(error),
             },
             Err(error) => error,
-        });
+        };
+        if matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::DuplicateSequenceNumber) {
+            broker.metrics().transactions.stale_marker();
+        }
+        errors.push(error);
     }
     errors
 }
@@ -235,6 +288,15 @@ fn begin_write(
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
     let (log, leadership) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    let target = MarkerTarget {
+        topic_id: partition.topic_id(),
+        leader_epoch: leadership.epoch,
+        broker_epoch: broker.epoch(),
+    };
+    if end.fence.is_some_and(|fence| fence.target != target) {
+        // If the metadata of either broker is merely behind, the coordinator's retry succeeds.
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
     if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
         return Err(ErrorCode::NotEnoughReplicas);
     }
@@ -275,7 +337,7 @@ fn as_leader(error: ErrorCode) -> ErrorCode {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::atomic::AtomicU32;
 
     use super::*;
 

@@ -9,12 +9,11 @@ use std::io::{self, IoSlice};
 use std::slice;
 use std::sync::Arc;
 
-use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
 use thiserror::Error;
 
 use super::high_watermark::NotDurable;
-use super::transactions::{EndTransaction, producer_marker};
+use super::transactions::EndTransaction;
 use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve;
@@ -187,7 +186,7 @@ impl Log {
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
         }
         let producer = ProducerBatch::from(batch.header());
-        if let Some(original) = writer.check_producer(&producer, batch.header(), origin)? {
+        if let Some(original) = writer.check_producer(&producer, origin)? {
             return Ok(self.duplicate(&original));
         }
 
@@ -214,8 +213,7 @@ impl Log {
             written => written?,
         }
 
-        let marker = origin.end.map(|end| end.marker);
-        writer.take_over(batch.header(), marker, leader_epoch, &facts, acks, now_ms);
+        writer.take_over(batch.header(), origin.end, leader_epoch, &facts, acks, now_ms);
         let position = writer.active.size() - facts.size;
         self.publish_end(&mut writer, Some((base_offset, position)));
         let flush = self.note_written(&mut writer, facts.size, &config, now_ms);
@@ -357,12 +355,10 @@ impl Writer {
     fn check_producer(
         &mut self,
         producer: &ProducerBatch,
-        header: &BatchHeader,
         origin: Origin<'_>,
     ) -> Result<Option<BatchMetadata>, AppendError> {
         if let Some(end) = origin.end {
-            let marker = producer_marker(header, end.marker);
-            self.producers.check_marker(&marker, end.version)?;
+            self.check_marker(end)?;
             return Ok(None);
         }
         let (producers, verifications) = (&self.producers, &mut self.verifications);
@@ -376,15 +372,20 @@ impl Writer {
     fn take_over(
         &mut self,
         header: &BatchHeader,
-        marker: Option<EndTransactionMarker>,
+        end: Option<&EndTransaction>,
         leader_epoch: i32,
         facts: &BatchFacts,
         acks: RequiredAcks,
         now_ms: i64,
     ) {
         assert_eq!(self.next_offset, facts.base_offset, "offsets are assigned without gaps");
-        match marker {
-            Some(marker) => self.end_transaction(header, marker, facts.base_offset),
+        match end {
+            Some(end) => {
+                self.end_transaction(header, end.marker, facts.base_offset);
+                if let Some(fence) = end.fence {
+                    self.producers.record_marker_attempt(end.producer_id, fence.attempt);
+                }
+            }
             None => {
                 self.producers.update(&ProducerBatch::from(header), facts.base_offset);
                 self.verifications.end(header.producer_id);

@@ -14,6 +14,7 @@
 
 pub mod admission;
 mod entry;
+mod fence;
 pub mod snapshot;
 pub mod verification;
 mod version;
@@ -29,6 +30,7 @@ use protocol_codec::records::header::{
 use thiserror::Error;
 
 pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_sequence};
+pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
 pub use version::TransactionVersion;
 
 /// Producers kept for one partition. Each has written at least one batch, so the log on disk is
@@ -156,6 +158,11 @@ pub enum ProducerStateError {
         "Invalid coordinator epoch for producer {producer_id}: {epoch} (zombie), {current_epoch} (current)"
     )]
     TransactionCoordinatorFenced { producer_id: i64, epoch: i32, current_epoch: i32 },
+    /// The marker is delayed or duplicated. Kafka's DUPLICATE_SEQUENCE_NUMBER (46).
+    #[error(
+        "Stale transaction marker for producer {producer_id}: {attempt:?} is not after {last:?}, which is already written"
+    )]
+    StaleMarker { producer_id: i64, attempt: MarkerAttempt, last: MarkerAttempt },
 }
 
 /// All producers that a partition knows.
@@ -268,6 +275,32 @@ impl ProducerStateManager {
             });
         }
         Ok(())
+    }
+
+    /// Rejects a marker if this attempt, or a later one of the same coordinator epoch, is already
+    /// written. See [`MarkerFence`].
+    pub fn check_marker_attempt(
+        &self,
+        marker: &EndTxnMarker,
+        attempt: MarkerAttempt,
+    ) -> Result<(), ProducerStateError> {
+        let producer_id = marker.producer_id;
+        let entry = self.producers.get(&producer_id);
+        let entry = entry.filter(|entry| entry.coordinator_epoch() == marker.coordinator_epoch);
+        match entry.and_then(|entry| entry.last_marker_attempt) {
+            Some(last) if attempt <= last => {
+                Err(ProducerStateError::StaleMarker { producer_id, attempt, last })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Records the attempt that wrote the producer's last marker. Call this after
+    /// [`Self::end_transaction`].
+    pub fn record_marker_attempt(&mut self, producer_id: i64, attempt: MarkerAttempt) {
+        if let Some(entry) = self.producers.get_mut(&producer_id) {
+            entry.last_marker_attempt = Some(attempt);
+        }
     }
 
     /// Takes over a data batch that lies in the log at `base_offset`. Does nothing for a batch

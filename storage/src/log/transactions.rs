@@ -21,8 +21,8 @@ use super::read::{ReadEnd, ReadError, Slices};
 use super::{Log, Writer, producers};
 use crate::fs::Fs;
 use crate::log::producer_state::{
-    AppendOrigin, EndTxnMarker, ProducerBatch, ProducerStateError, ProducerStateManager,
-    TransactionVersion,
+    AppendOrigin, EndTxnMarker, MarkerFence, ProducerBatch, ProducerStateError,
+    ProducerStateManager, TransactionVersion,
 };
 use crate::segment::index::txn::AbortedTxn;
 use crate::segment::{Segment, SegmentError};
@@ -35,6 +35,9 @@ pub struct EndTransaction {
     pub marker: EndTransactionMarker,
     /// How the client made the transaction: it decides which epochs the marker may have.
     pub version: TransactionVersion,
+    /// `None` for a marker from an admin client, or from a broker of an earlier release. The log checks
+    /// the attempt and the leader epoch. The caller checks the rest of the target.
+    pub fence: Option<MarkerFence>,
 }
 
 /// What a reader with `read_committed` gets: records up to the last stable offset, and the
@@ -131,13 +134,7 @@ impl Log {
 
     /// Whether [`Log::append_end_transaction`] would take this, as far as the producer decides it.
     pub fn check_end_transaction(&self, end: &EndTransaction) -> Result<(), ProducerStateError> {
-        let marker = EndTxnMarker {
-            producer_id: end.producer_id,
-            producer_epoch: end.producer_epoch,
-            coordinator_epoch: end.marker.coordinator_epoch,
-            timestamp: 0,
-        };
-        self.writer.lock().producers.check_marker(&marker, end.version)
+        self.writer.lock().check_marker(end)
     }
 
     /// Whether a coordinator could append in the name of this producer, within its transaction.
@@ -154,6 +151,11 @@ impl Log {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
+        // The append compares `leader_epoch` with the current role, under the lock.
+        let target_epoch = end.fence.map(|fence| fence.target.leader_epoch);
+        if let Some(epoch) = target_epoch.filter(|epoch| *epoch != leader_epoch) {
+            return Err(AppendError::NotLeader { log: self.topic_partition.to_string(), epoch });
+        }
         let batch = end.marker.to_batch(now_ms, end.producer_id, end.producer_epoch);
         let batch = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
         let batch = ValidatedBatch::internal(&batch);
@@ -179,6 +181,19 @@ impl Log {
 }
 
 impl Writer {
+    /// Checks the epochs and the attempt of a marker against the producer's state.
+    pub(super) fn check_marker(&self, end: &EndTransaction) -> Result<(), ProducerStateError> {
+        let marker = EndTxnMarker {
+            producer_id: end.producer_id,
+            producer_epoch: end.producer_epoch,
+            coordinator_epoch: end.marker.coordinator_epoch,
+            timestamp: 0,
+        };
+        self.producers.check_marker(&marker, end.version)?;
+        end.fence
+            .map_or(Ok(()), |fence| self.producers.check_marker_attempt(&marker, fence.attempt))
+    }
+
     /// Takes over a marker that lies in the active segment.
     pub(super) fn end_transaction(
         &mut self,

@@ -208,7 +208,7 @@ impl World {
         let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
         let (producer_id, producer_epoch, version) =
             (TRANSACTIONAL_PRODUCER, 0, TransactionVersion(1));
-        let end = EndTransaction { producer_id, producer_epoch, marker, version };
+        let end = EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
         let timestamp = self.now_ms;
         let batch = marker.to_batch(timestamp, producer_id, producer_epoch).unwrap();
         let batch = ValidatedBatch::internal(&batch).unwrap();

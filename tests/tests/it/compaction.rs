@@ -92,6 +92,7 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
                 producer_epoch: 0,
                 marker: EndTransactionMarker { committed, coordinator_epoch: 7 },
                 version: TransactionVersion(1),
+                fence: None,
             };
             let now_ms = BEGIN_MS + round * 100 + 60;
             log.append_end_transaction(&end, 3, RequiredAcks::Leader, now_ms).unwrap();

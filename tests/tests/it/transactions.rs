@@ -5,6 +5,7 @@
 //! ones' (KIP-890), over several segments. Its partition is then laid into a Barnabas as after a
 //! kill, with its indexes and without them, and the same questions are asked of both.
 
+mod delayed_markers;
 mod kafkas;
 mod operators;
 mod orders;

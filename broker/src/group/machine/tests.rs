@@ -17,7 +17,9 @@ use std::sync::Arc;
 
 use protocol_codec::messages::offset_commit;
 use protocol_codec::records::control::EndTransactionMarker;
-use storage::{EndTransaction, TransactionVersion, Verification};
+use storage::{
+    EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion, Verification,
+};
 
 use super::Machine;
 use crate::coordinator::StateMachine;
@@ -100,6 +102,7 @@ fn a_late_commit_opens_no_transaction() {
         producer_epoch: 0,
         marker,
         version: TransactionVersion(0),
+        fence: None,
     };
     let asked = commit(&mut machine, Verification::Missing).unwrap_err();
     assert_eq!(commit(&mut machine, asked), Ok(1));
@@ -118,4 +121,32 @@ fn nobody_joins_an_open_transaction_with_another_epoch() {
     assert_eq!(commit(&mut machine, 5, Verification::Off), Ok(1));
     assert!(commit(&mut machine, i16::MAX, Verification::Missing).is_err());
     assert_eq!(commit(&mut machine, 5, Verification::Missing), Ok(1), "it goes on");
+}
+
+/// The log cannot reject the marker while the attempt that supersedes it is still in the write queue.
+#[test]
+fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
+    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
+    let is_written = |machine: &mut Machine, sequence| {
+        let topic_id = protocol_codec::Uuid::ONE;
+        let target = MarkerTarget { topic_id, leader_epoch: 0, broker_epoch: 0 };
+        let end = EndTransaction {
+            producer_id: 7,
+            producer_epoch: 0,
+            marker: EndTransactionMarker { committed: true, coordinator_epoch: 0 },
+            version: TransactionVersion(0),
+            fence: Some(MarkerFence {
+                target,
+                attempt: MarkerAttempt { broker_epoch: 0, sequence },
+            }),
+        };
+        let outcome = machine.handle(NOW, Event::EndTransaction(Token(2), end));
+        outcome.entry == crate::coordinator::machine::Entry::End(end)
+    };
+    assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
+    assert!(is_written(&mut machine, 2));
+    assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
+    assert!(!is_written(&mut machine, 1) && !is_written(&mut machine, 2));
+    assert!(machine.offsets.has_transaction(7, 0));
+    assert!(is_written(&mut machine, 3));
 }

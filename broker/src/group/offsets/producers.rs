@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use protocol_codec::ErrorCode;
-use storage::EndTransaction;
+use storage::{EndTransaction, MarkerAttempt};
 
 /// Producers that are remembered at least: more than have something queued.
 const REMEMBERED: usize = 4096;
@@ -17,6 +17,8 @@ struct Epochs {
     producer: i16,
     /// Of the coordinator that wrote its last marker.
     coordinator: i32,
+    /// The last attempt of that coordinator, see [`storage::MarkerFence`].
+    attempt: Option<MarkerAttempt>,
     /// It has committed since its last marker.
     is_open: bool,
 }
@@ -35,8 +37,11 @@ impl Producers {
         producer_id: i64,
         producer_epoch: i16,
     ) -> Result<(), ErrorCode> {
-        let coordinator = self.known(producer_id).map_or(-1, |known| known.coordinator);
-        self.admit(producer_id, Epochs { producer: producer_epoch, coordinator, is_open: true })
+        let known = self.known(producer_id);
+        let (coordinator, attempt) =
+            known.map_or((-1, None), |known| (known.coordinator, known.attempt));
+        let epochs = Epochs { producer: producer_epoch, coordinator, attempt, is_open: true };
+        self.admit(producer_id, epochs)
     }
 
     /// Its coordinator ends the transaction.
@@ -51,7 +56,14 @@ impl Producers {
         if is_late {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
-        self.admit(end.producer_id, Epochs { producer, coordinator, is_open: false })
+        let last = known.filter(|known| known.coordinator == coordinator);
+        let last = last.and_then(|known| known.attempt);
+        let attempt = end.fence.map(|fence| fence.attempt);
+        if attempt.is_some() && attempt <= last {
+            return Err(ErrorCode::DuplicateSequenceNumber);
+        }
+        let epochs = Epochs { producer, coordinator, attempt: attempt.or(last), is_open: false };
+        self.admit(end.producer_id, epochs)
     }
 
     fn admit(&mut self, producer_id: i64, epochs: Epochs) -> Result<(), ErrorCode> {

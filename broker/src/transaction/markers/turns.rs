@@ -78,7 +78,7 @@ mod tests {
         coordinator
     }
 
-    /// A marker that is still on its way would end the producer's next transaction.
+    /// A concurrent attempt with a higher number would pass the fence and end the next transaction.
     #[tokio::test]
     async fn a_transaction_is_finished_only_by_who_was_told_last() {
         let log = Arc::new(MemoryLog::default());

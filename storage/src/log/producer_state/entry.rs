@@ -2,7 +2,7 @@
 
 use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP};
 
-use super::{EndTxnMarker, ProducerBatch};
+use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
 
 /// Batches kept for each producer: as many as a client may have in flight
 /// (`max.in.flight.requests.per.connection` with idempotence), so that every retry is recognised.
@@ -43,6 +43,8 @@ pub struct ProducerStateEntry {
     producer_id: i64,
     producer_epoch: i16,
     coordinator_epoch: i32,
+    /// The last attempt in `coordinator_epoch` that this replica wrote as leader. It is not persisted.
+    pub(super) last_marker_attempt: Option<MarkerAttempt>,
     last_timestamp: i64,
     current_txn_first_offset: Option<i64>,
     batches: [BatchMetadata; BATCHES_RETAINED],
@@ -56,6 +58,7 @@ impl ProducerStateEntry {
             producer_id,
             producer_epoch: NO_PRODUCER_EPOCH,
             coordinator_epoch: NO_COORDINATOR_EPOCH,
+            last_marker_attempt: None,
             last_timestamp: NO_TIMESTAMP,
             current_txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_RETAINED],
@@ -160,7 +163,10 @@ impl ProducerStateEntry {
 
     pub(super) fn end_transaction(&mut self, marker: &EndTxnMarker) -> Option<i64> {
         self.change_epoch(marker.producer_epoch);
-        self.coordinator_epoch = marker.coordinator_epoch;
+        if self.coordinator_epoch != marker.coordinator_epoch {
+            self.coordinator_epoch = marker.coordinator_epoch;
+            self.last_marker_attempt = None;
+        }
         self.last_timestamp = marker.timestamp;
         self.current_txn_first_offset.take()
     }

@@ -63,6 +63,7 @@ fn end_transaction(log: &Arc<Log>, producer_id: i64, committed: bool) {
         producer_epoch: 0,
         marker: EndTransactionMarker { committed, coordinator_epoch: 1 },
         version: TransactionVersion(1),
+        fence: None,
     };
     log.append_end_transaction(&end, 0, RequiredAcks::Leader, 0).unwrap();
 }

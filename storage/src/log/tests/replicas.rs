@@ -147,7 +147,8 @@ impl Pair {
             Step::End(producer_id, committed) => {
                 let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
                 let (producer_epoch, version) = (0, TransactionVersion(1));
-                let end = EndTransaction { producer_id, producer_epoch, marker, version };
+                let end =
+                    EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
                 leader.append_end_transaction(&end, epoch, RequiredAcks::All, 0).unwrap();
             }
             Step::Fetch(max_bytes) => self.fetch(max_bytes),

@@ -4,13 +4,13 @@ use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
-use crate::TransactionVersion;
 use crate::files::names::{self, OFFSET_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::read_file;
 use crate::log::producer_state::ProducerStateError;
 use crate::log::producer_state::verification::Verification;
 use crate::log::transactions::EndTransaction;
 use crate::segment::index::txn::AbortedTxn;
+use crate::{MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion};
 
 fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {
     let builder = BatchBuilder::new().producer(producer_id, 0, sequence).transactional(true);
@@ -19,7 +19,13 @@ fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {
 
 fn end_of(producer_id: i64, committed: bool) -> EndTransaction {
     let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
-    EndTransaction { producer_id, producer_epoch: 0, marker, version: TransactionVersion(1) }
+    EndTransaction {
+        producer_id,
+        producer_epoch: 0,
+        marker,
+        version: TransactionVersion(1),
+        fence: None,
+    }
 }
 
 fn end(log: &Arc<Log>, producer_id: i64, committed: bool, acks: RequiredAcks) -> i64 {
@@ -61,6 +67,47 @@ fn overlapping(log: &Arc<Log>) {
 }
 
 /// What a client's first batch of a transaction finds (KIP-890).
+/// Writes a commit marker of producer 1 that is for leader epoch 0.
+fn commit_attempt(
+    log: &Arc<Log>,
+    leader_epoch: i32,
+    (coordinator_epoch, broker_epoch, sequence): (i32, i64, i64),
+) -> Result<Appended, AppendError> {
+    let target = MarkerTarget { topic_id: Uuid::ONE, leader_epoch: 0, broker_epoch: 0 };
+    let fence = Some(MarkerFence { target, attempt: MarkerAttempt { broker_epoch, sequence } });
+    let marker = EndTransactionMarker { committed: true, coordinator_epoch };
+    let end = EndTransaction { marker, fence, ..end_of(1, true) };
+    log.append_end_transaction(&end, leader_epoch, RequiredAcks::Leader, 9)
+}
+
+#[test]
+fn a_delayed_marker_does_not_end_the_next_transaction() {
+    let disk = Disk::new();
+    let log = disk.create();
+    append(&log, &data(1, 0, 1));
+    commit_attempt(&log, 0, (1, 5, 2)).unwrap();
+    // An operator's marker has no fence, and does not reset it.
+    abort(&log, 1);
+    let next = append(&log, &data(1, 1, 1)).base_offset;
+    // An earlier attempt, a duplicate, and an attempt of the coordinator's previous process.
+    for stale in [(1, 5, 1), (1, 5, 2), (1, 4, 9)] {
+        let error = commit_attempt(&log, 0, stale).unwrap_err();
+        assert!(matches!(error, AppendError::Producer(ProducerStateError::StaleMarker { .. })));
+    }
+    commit_attempt(&log, 0, (0, 9, 9)).expect_err("an earlier coordinator epoch");
+    assert_eq!(log.last_stable_offset(), next);
+
+    // A retry, a restarted coordinator, and a new coordinator with lower numbers.
+    for current in [(1, 5, 3), (1, 6, 0), (2, 1, 0)] {
+        commit_attempt(&log, 0, current).unwrap();
+    }
+    assert_eq!(log.last_stable_offset(), log.log_end_offset());
+
+    log.lead_alone(1);
+    let error = commit_attempt(&log, 1, (2, 1, 1)).unwrap_err();
+    assert!(matches!(error, AppendError::NotLeader { epoch: 0, .. }), "{error}");
+}
+
 #[test]
 fn a_transaction_begins_only_while_its_coordinator_says_so() {
     let disk = Disk::new();

@@ -166,6 +166,7 @@ impl World {
             producer_epoch: 0,
             marker: EndTransactionMarker { committed: who.is_multiple_of(2), coordinator_epoch: 0 },
             version: TransactionVersion(0),
+            fence: None,
         };
         let token = self.token();
         self.handle(Event::EndTransaction(token, end));

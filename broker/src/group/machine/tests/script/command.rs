@@ -86,6 +86,7 @@ fn end(world: &mut World, args: &Args) -> Event {
         producer_epoch,
         marker: EndTransactionMarker { committed, coordinator_epoch: 0 },
         version: TransactionVersion(args.number("version", 0)),
+        fence: None,
     };
     Event::EndTransaction(world.token(), end)
 }

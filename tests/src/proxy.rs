@@ -1,0 +1,107 @@
+//! A TCP proxy for the Kafka protocol that records the requests of one API, so that a test can deliver
+//! them late or twice.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use protocol_codec::ApiKey;
+
+/// Forwards connections to one broker until it is dropped.
+#[derive(Debug)]
+pub struct Proxy {
+    address: String,
+    state: Arc<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    api: ApiKey,
+    recorded: Mutex<Vec<Vec<u8>>>,
+    withhold_next: AtomicBool,
+    is_stopped: AtomicBool,
+}
+
+impl Proxy {
+    /// Starts a proxy for the broker at `upstream` that records the requests of `api`.
+    #[must_use]
+    pub fn start(upstream: String, api: ApiKey) -> Self {
+        let address = format!("127.0.0.1:{}", crate::ports::free_port());
+        let listener = TcpListener::bind(&address).expect("the port is free");
+        let (recorded, withhold_next, is_stopped) = Default::default();
+        let state = Arc::new(State { api, recorded, withhold_next, is_stopped });
+        let shared = Arc::clone(&state);
+        thread::spawn(move || {
+            let is_running = |_: &_| !shared.is_stopped.load(Ordering::SeqCst);
+            for client in listener.incoming().take_while(is_running).flatten() {
+                let (state, upstream) = (Arc::clone(&shared), upstream.clone());
+                thread::spawn(move || {
+                    // An error means that one side has closed the connection.
+                    let _ = state.forward(&client, &upstream);
+                    let _ = client.shutdown(Shutdown::Both);
+                });
+            }
+        });
+        Self { address, state }
+    }
+
+    /// Returns the proxy's `host:port`.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Makes the proxy record the next request without forwarding it, and close its connection.
+    pub fn withhold_next(&self) {
+        self.state.withhold_next.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns all recorded requests in order, without their length prefixes.
+    #[must_use]
+    pub fn recorded(&self) -> Vec<Vec<u8>> {
+        self.state.recorded.lock().expect("no thread has panicked").clone()
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.state.is_stopped.store(true, Ordering::SeqCst);
+        // Wakes the thread that accepts connections.
+        let _ = TcpStream::connect(&self.address);
+    }
+}
+
+impl State {
+    fn forward(&self, client: &TcpStream, upstream: &str) -> io::Result<()> {
+        let broker = TcpStream::connect(upstream)?;
+        broker.set_nodelay(true)?;
+        client.set_nodelay(true)?;
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                let _ = io::copy(&mut &broker, &mut &*client);
+                let _ = client.shutdown(Shutdown::Both);
+            });
+            let result = self.forward_requests(client, &broker);
+            let _ = broker.shutdown(Shutdown::Both);
+            result
+        })
+    }
+
+    fn forward_requests(&self, mut client: &TcpStream, mut broker: &TcpStream) -> io::Result<()> {
+        loop {
+            let mut length = [0; 4];
+            client.read_exact(&mut length)?;
+            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+            client.read_exact(&mut frame)?;
+            if frame.starts_with(&(self.api as i16).to_be_bytes()) {
+                self.recorded.lock().expect("no thread has panicked").push(frame.clone());
+                if self.withhold_next.swap(false, Ordering::SeqCst) {
+                    return Ok(());
+                }
+            }
+            broker.write_all(&[&length[..], &frame].concat())?;
+        }
+    }
+}
