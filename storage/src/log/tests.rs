@@ -12,6 +12,7 @@ mod replicas;
 mod retention;
 mod retries;
 mod transactions;
+mod truncation;
 
 use std::path::Path;
 use std::sync::Arc;

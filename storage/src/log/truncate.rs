@@ -227,10 +227,16 @@ impl Log {
         if !self.fs().exists(&self.path)? && writer.next_offset == 0 {
             return Ok(());
         }
+        // One of the later segments may have the file name of the new one, so they are removed first.
+        let earlier = old.partition_point(|segment| segment.base_offset() < writer.next_offset);
+        let (earlier, later) = old.split_at_checked(earlier).unwrap_or_default();
+        for segment in later.iter().rev() {
+            self.remove_files(segment)?;
+        }
         // The file's name holds the next offset from now on.
         self.make_active_file(writer)?;
         self.sync_own_names()?;
-        for segment in old {
+        for segment in earlier {
             self.remove_files(segment)?;
         }
         producers::remove_beyond(self.fs(), &self.path, -1)?;
