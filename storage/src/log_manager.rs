@@ -294,6 +294,11 @@ impl LogManager {
         self.log_dirs().map(|dir| dir.sealed().damaged_files()).sum()
     }
 
+    /// Returns how many truncations have removed committed records since the process started.
+    pub fn truncations_below_high_watermark(&self) -> u64 {
+        self.log_dirs().map(|dir| dir.truncations_below_high_watermark()).sum()
+    }
+
     /// Damaged files that are gone count no more.
     pub(crate) fn forget_removed_damage(&self) {
         for dir in &self.dirs {

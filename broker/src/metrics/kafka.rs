@@ -221,6 +221,14 @@ pub fn unclean_elections(out: &mut Exposition, count: u64) {
     out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help, &[], count);
 }
 
+/// Writes how often a replica on this broker had to remove committed records.
+pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
+    let help = "Truncations that removed committed records because the leader did not have them. The \
+                removed bytes are kept in *.log.cut-* files.";
+    let name = "barnabas_log_truncations_below_high_watermark_total";
+    out.counter(name, help, &[], below_high_watermark);
+}
+
 impl GroupOffset<'_> {
     /// Writes the committed offset and the lag.
     pub fn collect(&self, out: &mut Exposition) {

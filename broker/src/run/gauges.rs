@@ -53,6 +53,7 @@ impl Gauges for BrokerGauges {
         sums.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
         sums.damaged_files = broker.log_manager().damaged_files();
         sums.collect(out);
+        kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
         let isr = broker.replicas().isr_counters();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));

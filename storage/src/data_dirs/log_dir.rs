@@ -30,6 +30,7 @@ pub struct LogDir {
     full: AtomicBool,
     /// Bytes appended here since the logs were last brought to their recovery points.
     appended: AtomicU64,
+    truncations_below_high_watermark: AtomicU64,
     /// Why it is offline; the first reason stays.
     reason: Mutex<Option<String>>,
     sealed: SealedFiles,
@@ -44,6 +45,7 @@ impl LogDir {
             offline: AtomicBool::new(false),
             full: AtomicBool::new(false),
             appended: AtomicU64::new(0),
+            truncations_below_high_watermark: AtomicU64::new(0),
             reason: Mutex::new(None),
             sealed: SealedFiles::default(),
             checkpoints: Mutex::default(),
@@ -52,6 +54,15 @@ impl LogDir {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns how many truncations have removed committed records here since the process started.
+    pub fn truncations_below_high_watermark(&self) -> u64 {
+        self.truncations_below_high_watermark.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_truncation_below_high_watermark(&self) {
+        self.truncations_below_high_watermark.fetch_add(1, Ordering::Relaxed);
     }
 
     /// What is known of its sealed files.

@@ -1,4 +1,9 @@
 //! Cutting the end of a log off: what a replica does whose end differs from the leader's.
+//!
+//! A truncation below the high watermark removes committed records, which means that the leader has
+//! lost data. Such a truncation is logged and counted, and the removed bytes are kept ([`committed`]).
+
+mod committed;
 
 use std::io;
 use std::sync::Arc;
@@ -6,6 +11,7 @@ use std::sync::atomic::Ordering;
 
 use thiserror::Error;
 
+use self::committed::CommittedLoss;
 use super::high_watermark::NotDurable;
 use super::read::with_next_base;
 use super::writer::{Phase, Writer, WriterGuard};
@@ -51,6 +57,7 @@ impl Log {
         let sums = self.forget_sums_from(offset).map_err(|error| self.truncate_error(error))?;
         self.leave_journal()?;
         let no_settling = self.file_lock.lock();
+        let mut loss = self.prepare_partial_loss(offset)?;
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let segments = Vec::clone(&self.segments.load());
         if segments.first().is_none_or(|first| first.base_offset() > offset) {
@@ -82,7 +89,8 @@ impl Log {
         self.segments.store(Arc::new(kept.to_vec()));
         writer.phase = Phase::Cutting;
         self.set_end(&mut writer, end);
-        let done = self.remove_cut(&mut writer, last, cut, position);
+        let done = self.remove_cut(&mut writer, last, cut, position, loss.as_mut());
+        self.report_loss(loss, leader_epoch);
         done.map_err(|error| self.truncate_error(error))?;
         writer.phase = Phase::Open;
         self.publish_high_watermark(&mut writer);
@@ -114,6 +122,7 @@ impl Log {
         let _sums = self.forget_sums_from(i64::MIN).map_err(|error| self.truncate_error(error))?;
         self.leave_journal()?;
         let _no_settling = self.file_lock.lock();
+        let mut loss = self.prepare_full_loss(offset)?;
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let old = Vec::clone(&self.segments.load());
         let new = Arc::new(Segment::new(Arc::clone(&self.segment_dir), offset));
@@ -131,7 +140,8 @@ impl Log {
         self.durable_end.store(offset, Ordering::Release);
         self.recovery_point.store(offset, Ordering::Release);
         writer.epochs.clear();
-        let removed = self.remove_all(&mut writer, &old);
+        let removed = self.remove_all(&mut writer, &old, loss.as_mut());
+        self.report_loss(loss, leader_epoch);
         removed.map_err(|error| self.truncate_error(error))
     }
 
@@ -193,11 +203,12 @@ impl Log {
         last: &Arc<Segment>,
         cut: &[Arc<Segment>],
         position: u64,
+        mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let offset = writer.next_offset;
         // The last one first: a crash on the way must not leave a gap in the row.
         for segment in cut.iter().rev() {
-            self.remove_files(segment)?;
+            self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         if last.has_file() {
             let file = last.open(self.fs())?;
@@ -223,7 +234,12 @@ impl Log {
         self.sync_own_names()
     }
 
-    fn remove_all(&self, writer: &mut Writer, old: &[Arc<Segment>]) -> io::Result<()> {
+    fn remove_all(
+        &self,
+        writer: &mut Writer,
+        old: &[Arc<Segment>],
+        mut loss: Option<&mut CommittedLoss>,
+    ) -> io::Result<()> {
         if !self.fs().exists(&self.path)? && writer.next_offset == 0 {
             return Ok(());
         }
@@ -231,13 +247,13 @@ impl Log {
         let earlier = old.partition_point(|segment| segment.base_offset() < writer.next_offset);
         let (earlier, later) = old.split_at_checked(earlier).unwrap_or_default();
         for segment in later.iter().rev() {
-            self.remove_files(segment)?;
+            self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         // The file's name holds the next offset from now on.
         self.make_active_file(writer)?;
         self.sync_own_names()?;
         for segment in earlier {
-            self.remove_files(segment)?;
+            self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         producers::remove_beyond(self.fs(), &self.path, -1)?;
         self.write_epochs_now(writer)?;

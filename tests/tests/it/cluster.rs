@@ -16,6 +16,7 @@ mod roles;
 mod status;
 mod strangers;
 mod tools;
+mod truncation;
 mod unclean_recovery;
 mod voters;
 

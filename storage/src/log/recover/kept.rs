@@ -11,7 +11,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::fs::{File, Fs, OpenMode, read_at_most, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_there, write_all_at};
 
 /// Between the name of a segment's file and the position that the bytes were cut off at.
 pub(crate) const CUT_INFIX: &str = ".log.cut-";
@@ -35,7 +35,7 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// Keeps bytes for somebody who has asked for the cut.
+    /// Keeps all bytes, for a repair or for a truncation of committed records.
     pub(crate) fn of_everything() -> Self {
         Self { keeps_everything: true, ..Self::default() }
     }
@@ -82,7 +82,7 @@ impl Kept {
             }
             Err(error) if is_out_of_space(&error) => {
                 self.lost = Some((used - start, error.to_string()));
-                fs.remove_file(&to)
+                remove_if_there(fs, &to)
             }
             Err(error) => Err(error),
         }
