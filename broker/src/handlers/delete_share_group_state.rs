@@ -9,13 +9,15 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
 use crate::share::coordinator::event::Question;
+use crate::share::coordinator::stamp::Stamp;
 
 pub async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
 ) -> ToBroker<Response> {
-    let Request { group_id, topics } = request;
+    let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
+    let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -24,7 +26,7 @@ pub async fn handle(
         for one in topic.partitions {
             let partition = one.partition;
             let (error_code, error_message) =
-                asked.change(topic_id, partition, Question::Delete).await;
+                asked.change(topic_id, partition, Question::Delete, stamp).await;
             partitions.push(PartitionResult { partition, error_code, error_message });
         }
         results.push(DeleteStateResult { topic_id, partitions });

@@ -8,6 +8,7 @@ use super::share_state::{Asked, told};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
+use crate::share::coordinator::stamp::Stamp;
 use crate::share::state::batches_of;
 
 pub async fn handle(
@@ -15,7 +16,8 @@ pub async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> ToBroker<Response> {
-    let Request { group_id, topics } = request;
+    let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
+    let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -24,7 +26,7 @@ pub async fn handle(
         for one in topic.partitions {
             let partition = one.partition;
             let read = match asked.about(topic_id, partition) {
-                Ok(key) => asked.coordinator().read(&key, one.leader_epoch).await,
+                Ok(key) => asked.coordinator().read(&key, one.leader_epoch, stamp).await,
                 Err(refusal) => Err(refusal),
             };
             partitions.push(match read {

@@ -8,6 +8,7 @@ use crate::dispatch::ToBroker;
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::ShareCoordinator;
 use crate::share::coordinator::event::{Question, Refusal};
+use crate::share::coordinator::stamp::Stamp;
 use crate::share::key::ShareKey;
 
 /// One request about a share group.
@@ -49,9 +50,10 @@ impl<'a> Asked<'a> {
         topic: Uuid,
         partition: i32,
         question: Question,
+        stamp: Option<Stamp>,
     ) -> (i16, Option<StrBytes>) {
         let done = match self.about(topic, partition) {
-            Ok(key) => self.coordinator().change(&key, question).await,
+            Ok(key) => self.coordinator().change(&key, question, stamp).await,
             Err(refusal) => Err(refusal),
         };
         done.map_or_else(told, |()| (ErrorCode::None.into(), None))

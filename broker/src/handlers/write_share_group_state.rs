@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
 use crate::share::coordinator::event::Question;
+use crate::share::coordinator::stamp::Stamp;
 use crate::share::state::{KeptState, batches_of};
 
 pub async fn handle(
@@ -16,7 +17,8 @@ pub async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> ToBroker<Response> {
-    let Request { group_id, topics } = request;
+    let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
+    let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -33,7 +35,8 @@ pub async fn handle(
                     batches: batches_of!(one.state_batches),
                 },
             };
-            let (error_code, error_message) = asked.change(topic_id, partition, question).await;
+            let (error_code, error_message) =
+                asked.change(topic_id, partition, question, stamp).await;
             partitions.push(PartitionResult { partition, error_code, error_message });
         }
         results.push(WriteStateResult { topic_id, partitions });

@@ -10,15 +10,18 @@
 //!
 //! - [`event`] goes in and comes out, [`record`] is what is written and replayed
 //! - [`api`]: what leaders and the group coordinator call
+//! - [`stamp`]: the fence against delayed and duplicated requests
 //! - [`compaction`]: a topic that Kafka has made
 
 pub mod api;
 pub mod compaction;
 pub mod event;
 pub mod record;
+pub mod stamp;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -27,6 +30,7 @@ use protocol_codec::ErrorCode;
 
 use self::event::{Answer, Event, Outcome, Question, Refusal, Summary};
 use self::record::{Change, Known, Record, UNREAD};
+use self::stamp::Stamp;
 use super::key::ShareKey;
 use super::state::{KeptState, NO_OFFSET, kept};
 use crate::config::BrokerConfig;
@@ -129,8 +133,8 @@ impl StateMachine for Machine {
 
     fn handle(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
-        let Event { token, key, question } = event;
-        let answer = self.answer(now, &mut out, &key, question);
+        let Event { token, key, question, stamp } = event;
+        let answer = self.answer(now, &mut out, &key, question, stamp);
         out.reply(token, answer);
         out
     }
@@ -157,6 +161,7 @@ impl Machine {
         out: &mut Outcome,
         key: &ShareKey,
         question: Question,
+        stamp: Option<Stamp>,
     ) -> Answer {
         // As in Kafka: of what has not begun nobody is told whether it is there.
         let is_begun = self.states.contains_key(key)
@@ -165,15 +170,22 @@ impl Machine {
         if is_begun && topic.and_then(|topic| topic.partition(key.partition)).is_none() {
             return question.refused(ErrorCode::UnknownTopicOrPartition.into());
         }
+        match self.compare_stamp(key, &question, stamp) {
+            Some(Ordering::Less) => return question.refused(Refusal::DELAYED),
+            Some(Ordering::Equal) if !matches!(question, Question::Read { .. }) => {
+                return Answer::Done(Ok(()));
+            }
+            Some(Ordering::Equal | Ordering::Greater) | None => {}
+        }
         match question {
             Question::Initialize { state_epoch, start_offset } => {
-                Answer::Done(self.initialize(now, out, key, state_epoch, start_offset))
+                Answer::Done(self.initialize(now, out, key, state_epoch, start_offset, stamp))
             }
             Question::Read { leader_epoch } => {
-                Answer::State(self.read(now, out, key, leader_epoch))
+                Answer::State(self.read(now, out, key, leader_epoch, stamp))
             }
             Question::Write { state_epoch, leader_epoch, state } => {
-                Answer::Done(self.write(now, out, key, (state_epoch, leader_epoch), &state))
+                Answer::Done(self.write(now, out, key, (state_epoch, leader_epoch), &state, stamp))
             }
             Question::Summarize => Answer::Summary(Ok(self.summary(key))),
             Question::Delete => {
@@ -185,6 +197,25 @@ impl Machine {
         }
     }
 
+    /// Compares a request's stamp with the last one from the same kind of sender. Returns `None` if either
+    /// is missing, or if the leader epochs differ and decide instead.
+    fn compare_stamp(
+        &self,
+        key: &ShareKey,
+        question: &Question,
+        stamp: Option<Stamp>,
+    ) -> Option<Ordering> {
+        let known = self.states.get(key)?;
+        let last = match question {
+            Question::Initialize { .. } | Question::Delete => known.group_stamp,
+            Question::Read { leader_epoch } | Question::Write { leader_epoch, .. } => {
+                known.leader_stamp.filter(|_| known.leader_epoch == *leader_epoch)
+            }
+            Question::Summarize => None,
+        };
+        Some(stamp?.cmp(&last?))
+    }
+
     /// A group begins with a partition, or somewhere else in it.
     fn initialize(
         &mut self,
@@ -193,12 +224,14 @@ impl Machine {
         key: &ShareKey,
         state_epoch: i32,
         start_offset: i64,
+        stamp: Option<Stamp>,
     ) -> Result<(), Refusal> {
         let before = self.states.get(key);
         if before.is_some_and(|known| known.state_epoch > state_epoch) {
             return Err(Refusal::OLD_STATE);
         }
         let mut known = Known::new(now.wall_ms, state_epoch, start_offset);
+        known.group_stamp = stamp;
         if let Some(before) = before {
             known.snapshot_epoch = before.snapshot_epoch.wrapping_add(1);
         }
@@ -213,6 +246,7 @@ impl Machine {
         out: &mut Outcome,
         key: &ShareKey,
         leader_epoch: i32,
+        stamp: Option<Stamp>,
     ) -> Result<(i32, KeptState), Refusal> {
         let known = self.states.get(key).ok_or(Refusal::READS_NOTHING)?;
         if known.leader_epoch > leader_epoch {
@@ -220,8 +254,10 @@ impl Machine {
         }
         let state = kept(known.start_offset, known.complete_count, &known.records);
         let answer = (known.state_epoch, state);
-        if known.leader_epoch < leader_epoch {
+        // The stamp is stored so that an earlier write cannot change what the leader has just read.
+        if known.leader_epoch < leader_epoch || known.leader_stamp < stamp {
             let mut known = known.next(now.wall_ms);
+            known.leader_stamp = stamp;
             known.leader_epoch = leader_epoch;
             self.change(out, key, Change::Whole(known));
         }
@@ -235,6 +271,7 @@ impl Machine {
         key: &ShareKey,
         (state_epoch, leader_epoch): (i32, i32),
         state: &KeptState,
+        stamp: Option<Stamp>,
     ) -> Result<(), Refusal> {
         let known = self.states.get(key).ok_or(Refusal::WRITES_NOWHERE)?;
         if known.leader_epoch > leader_epoch {
@@ -247,6 +284,7 @@ impl Machine {
         let mut known = known.next(now.wall_ms);
         known.state_epoch = state_epoch;
         known.leader_epoch = leader_epoch;
+        known.leader_stamp = stamp;
         known.take(state);
         self.change(out, key, Change::Whole(known));
         Ok(())
@@ -293,6 +331,10 @@ impl Refusal {
     const OLD_LEADER: Self = Self {
         error: ErrorCode::FencedLeaderEpoch,
         message: "The leader epoch in the request is older than the epoch on the broker.",
+    };
+    const DELAYED: Self = Self {
+        error: ErrorCode::FencedStateEpoch,
+        message: "The coordinator has already applied a later request for this share partition.",
     };
     const READS_NOTHING: Self = Self {
         error: ErrorCode::InvalidRequest,

@@ -3,6 +3,7 @@
 //! What passes (it moves, it loads, it is not reached) is waited for, up to [`PATIENCE`]; the topic is created if
 //! there is none. Whoever asks hears only what will not pass.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use protocol_codec::messages::{
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::coordinator::SHARE_STATE_TOPIC;
 use super::coordinator::event::{Question, Refusal, Summary};
+use super::coordinator::stamp::Stamp;
 use super::key::ShareKey;
 use super::state::{KeptState, batches_of};
 use crate::broker::Broker;
@@ -30,6 +32,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The version in which brokers of one release ask each other about summaries and writes.
 const VERSION: i16 = 1;
+
+/// The next [`Stamp::sequence`] of this process.
+static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
 /// What a coordinator says to a question.
 enum Said {
@@ -67,8 +72,12 @@ pub async fn summarize(broker: &Broker, key: &ShareKey) -> Result<Summary, Refus
 async fn ask(broker: &Broker, key: &ShareKey, question: &Question) -> Result<Said, Refusal> {
     let deadline = Instant::now() + PATIENCE;
     let mut pause = PAUSE_MIN;
+    let stamp = Some(Stamp {
+        metadata_index: i64::try_from(broker.image().last_applied.index).unwrap_or(i64::MAX),
+        sequence: NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed),
+    });
     loop {
-        match ask_once(broker, key, question).await {
+        match ask_once(broker, key, question, stamp).await {
             Err(refusal)
                 if passes_for(broker, key, refusal) && Instant::now() + pause < deadline => {}
             answer => return answer,
@@ -103,7 +112,12 @@ pub fn passes(error: ErrorCode) -> bool {
     )
 }
 
-async fn ask_once(broker: &Broker, key: &ShareKey, question: &Question) -> Result<Said, Refusal> {
+async fn ask_once(
+    broker: &Broker,
+    key: &ShareKey,
+    question: &Question,
+    stamp: Option<Stamp>,
+) -> Result<Said, Refusal> {
     let coordinator = broker.shares().coordinator();
     let index = coordinator.partition_for(&key.coordinator_id());
     let image = broker.image();
@@ -116,15 +130,15 @@ async fn ask_once(broker: &Broker, key: &ShareKey, question: &Question) -> Resul
         None => Err(ErrorCode::CoordinatorNotAvailable.into()),
         Some(leader) if leader == broker.node_id() => match question {
             Question::Read { leader_epoch } => {
-                let (epoch, state) = coordinator.read(key, *leader_epoch).await?;
+                let (epoch, state) = coordinator.read(key, *leader_epoch, stamp).await?;
                 Ok(Said::State(epoch, state))
             }
             Question::Summarize => coordinator.summarize(key).await.map(Said::Summary),
-            change => coordinator.change(key, change.clone()).await.map(|()| Said::Done),
+            change => coordinator.change(key, change.clone(), stamp).await.map(|()| Said::Done),
         },
         Some(leader) => {
             let places = [(SHARE_STATE_TOPIC.into(), index)];
-            ask_other(broker, leader, &places, key, question).await
+            ask_other(broker, leader, &places, key, question, stamp).await
         }
     }
 }
@@ -136,13 +150,18 @@ async fn ask_other(
     places: &[Place],
     key: &ShareKey,
     question: &Question,
+    stamp: Option<Stamp>,
 ) -> Result<Said, Refusal> {
     let ShareKey { group, topic_id, partition } = key;
     let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
+    let (barnabas_metadata_index, barnabas_sequence) = Stamp::encode(stamp);
     macro_rules! exchange {
-        ($api:ident $version:expr, $topic:ident, $data:expr) => {{
+        (stamped $api:ident $version:expr, $topic:ident, $data:expr) => {
+            exchange!($api $version, $topic, $data, barnabas_metadata_index, barnabas_sequence)
+        };
+        ($api:ident $version:expr, $topic:ident, $data:expr $(, $field:ident)*) => {{
             let topics = vec![$api::$topic { topic_id, partitions: vec![$data] }];
-            let request = $api::Request { group_id, topics };
+            let request = $api::Request { group_id, topics $(, $field)* };
             let answer = ask_leader(broker, leader, places, $version, &request).await?;
             let mut partitions = answer.results.into_iter().flat_map(|topic| topic.partitions);
             let told = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
@@ -154,10 +173,10 @@ async fn ask_other(
         Question::Initialize { state_epoch, start_offset } => {
             let (state_epoch, start_offset) = (*state_epoch, *start_offset);
             let data = initialize::PartitionData { partition, state_epoch, start_offset };
-            exchange!(initialize 0, InitializeStateData, data);
+            exchange!(stamped initialize 0, InitializeStateData, data);
         }
         Question::Delete => {
-            exchange!(delete 0, DeleteStateData, delete::PartitionData { partition });
+            exchange!(stamped delete 0, DeleteStateData, delete::PartitionData { partition });
         }
         Question::Write { state_epoch, leader_epoch, state } => {
             let data = write::PartitionData {
@@ -168,11 +187,11 @@ async fn ask_other(
                 delivery_complete_count: state.complete_count,
                 state_batches: batches_of!(write::StateBatch, state.batches),
             };
-            exchange!(write VERSION, WriteStateData, data);
+            exchange!(stamped write VERSION, WriteStateData, data);
         }
         Question::Read { leader_epoch } => {
             let data = read::PartitionData { partition, leader_epoch: *leader_epoch };
-            let told = exchange!(read 0, ReadStateData, data);
+            let told = exchange!(stamped read 0, ReadStateData, data);
             let batches = batches_of!(told.state_batches);
             let state = KeptState { start_offset: told.start_offset, complete_count: -1, batches };
             return Ok(Said::State(told.state_epoch, state));

@@ -4,6 +4,7 @@ use protocol_codec::ErrorCode;
 
 use super::ShareCoordinator;
 use super::event::{Answer, Event, Question, Refusal, Summary};
+use super::stamp::Stamp;
 use crate::coordinator::parked;
 use crate::share::key::ShareKey;
 use crate::share::state::KeptState;
@@ -14,16 +15,22 @@ impl ShareCoordinator {
         &self,
         key: &ShareKey,
         leader_epoch: i32,
+        stamp: Option<Stamp>,
     ) -> Result<(i32, KeptState), Refusal> {
-        match self.question(key, Question::Read { leader_epoch }).await? {
+        match self.question(key, Question::Read { leader_epoch }, stamp).await? {
             Answer::State(state) => state,
             Answer::Done(_) | Answer::Summary(_) => Err(ErrorCode::UnknownServerError.into()),
         }
     }
 
     /// Asks for a change.
-    pub async fn change(&self, key: &ShareKey, question: Question) -> Result<(), Refusal> {
-        match self.question(key, question).await? {
+    pub async fn change(
+        &self,
+        key: &ShareKey,
+        question: Question,
+        stamp: Option<Stamp>,
+    ) -> Result<(), Refusal> {
+        match self.question(key, question, stamp).await? {
             Answer::Done(done) => done,
             Answer::State(_) | Answer::Summary(_) => Err(ErrorCode::UnknownServerError.into()),
         }
@@ -31,15 +38,20 @@ impl ShareCoordinator {
 
     /// Asks how far a group is in a partition.
     pub async fn summarize(&self, key: &ShareKey) -> Result<Summary, Refusal> {
-        match self.question(key, Question::Summarize).await? {
+        match self.question(key, Question::Summarize, None).await? {
             Answer::Summary(summary) => summary,
             Answer::State(_) | Answer::Done(_) => Err(ErrorCode::UnknownServerError.into()),
         }
     }
 
-    async fn question(&self, key: &ShareKey, question: Question) -> Result<Answer, ErrorCode> {
+    async fn question(
+        &self,
+        key: &ShareKey,
+        question: Question,
+        stamp: Option<Stamp>,
+    ) -> Result<Answer, ErrorCode> {
         let id = key.coordinator_id();
-        let event = |token| Event { token, key: key.clone(), question: question.clone() };
+        let event = |token| Event { token, key: key.clone(), question: question.clone(), stamp };
         let waiter = match question {
             Question::Summarize => self.ask(&id, event),
             // A leader that reads is written down too.

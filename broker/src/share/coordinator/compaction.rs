@@ -52,7 +52,7 @@ fn led_and_not_compacted(broker: &Broker) -> Option<usize> {
 /// Whether all partitions are loaded, and what that has written is durable: nobody is answered before.
 async fn all_are_written(coordinator: &ShareCoordinator, partitions: usize) -> bool {
     let anything = || ShareKey::new(&"".into(), Uuid::ZERO, 0);
-    let ask = |token| Event { token, key: anything(), question: Question::Summarize };
+    let ask = |token| Event { token, key: anything(), question: Question::Summarize, stamp: None };
     let Ok(asked) = coordinator.ask_all(ask) else { return false };
     if asked.len() < partitions {
         return false;

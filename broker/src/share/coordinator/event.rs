@@ -3,6 +3,7 @@
 use protocol_codec::ErrorCode;
 
 use super::record::Record;
+use super::stamp::Stamp;
 use crate::coordinator::Token;
 use crate::share::key::ShareKey;
 use crate::share::state::KeptState;
@@ -13,6 +14,8 @@ pub struct Event {
     pub token: Token,
     pub key: ShareKey,
     pub question: Question,
+    /// `None` if the sender does not stamp its requests. Only Kafka's epochs are checked then.
+    pub stamp: Option<Stamp>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -7,6 +7,7 @@ use protocol_codec::coordinator_records::share_group_state::{
 };
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 
+use super::stamp::Stamp;
 use crate::coordinator::machine::MachineRecord;
 use crate::share::key::ShareKey;
 use crate::share::runs::Runs;
@@ -51,6 +52,10 @@ pub struct Known {
     pub created_ms: i64,
     pub written_ms: i64,
     pub records: KeptRuns,
+    /// The stamp of the request that initialized this state.
+    pub group_stamp: Option<Stamp>,
+    /// The highest stamp of a read or write in `leader_epoch`.
+    pub leader_stamp: Option<Stamp>,
 }
 
 impl Known {
@@ -64,6 +69,8 @@ impl Known {
             created_ms: now_ms,
             written_ms: now_ms,
             records: Runs::default(),
+            group_stamp: None,
+            leader_stamp: None,
         }
     }
 
@@ -128,6 +135,8 @@ impl MachineRecord for Record {
 
 fn value_of(known: &Known) -> Value {
     let state = kept(known.start_offset, known.complete_count, &known.records);
+    let (barnabas_group_index, barnabas_group_sequence) = Stamp::encode(known.group_stamp);
+    let (barnabas_leader_index, barnabas_leader_sequence) = Stamp::encode(known.leader_stamp);
     Value::ShareSnapshot(ShareSnapshotValue {
         snapshot_epoch: known.snapshot_epoch,
         state_epoch: known.state_epoch,
@@ -137,6 +146,10 @@ fn value_of(known: &Known) -> Value {
         create_timestamp: known.created_ms,
         write_timestamp: known.written_ms,
         state_batches: batches_of!(StateBatch, state.batches),
+        barnabas_group_index,
+        barnabas_group_sequence,
+        barnabas_leader_index,
+        barnabas_leader_sequence,
     })
 }
 
@@ -145,6 +158,8 @@ fn known_of(value: &ShareSnapshotValue) -> Known {
     known.snapshot_epoch = value.snapshot_epoch;
     known.leader_epoch = value.leader_epoch;
     known.written_ms = value.write_timestamp;
+    known.group_stamp = Stamp::decode(value.barnabas_group_index, value.barnabas_group_sequence);
+    known.leader_stamp = Stamp::decode(value.barnabas_leader_index, value.barnabas_leader_sequence);
     known.take(&KeptState {
         start_offset: value.start_offset,
         complete_count: value.delivery_complete_count,

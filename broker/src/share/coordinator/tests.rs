@@ -11,6 +11,7 @@ use protocol_codec::{ErrorCode, Uuid};
 
 use super::event::{Answer, Event, Question, Refusal};
 use super::record::{Change, Record};
+use super::stamp::Stamp;
 use super::{Machine, ShareCoordinatorConfig};
 use crate::coordinator::machine::MachineRecord;
 use crate::coordinator::{Now, StateMachine, Token};
@@ -23,6 +24,8 @@ const NOW: Now = Now { ms: 1, wall_ms: 1_000 };
 struct Written {
     machine: Machine,
     log: Vec<Record>,
+    /// The stamp of the next requests.
+    stamp: Option<Stamp>,
 }
 
 impl Written {
@@ -30,11 +33,17 @@ impl Written {
         let config = ShareCoordinatorConfig { topic_partitions: 1, record_bytes_max: 1 << 20 };
         let mut machine = Machine::new(Arc::new(config));
         machine.learn(NOW, &with_topic());
-        Self { machine, log: Vec::new() }
+        Self { machine, log: Vec::new(), stamp: None }
+    }
+
+    fn at(&mut self, metadata_index: i64, sequence: i64) -> &mut Self {
+        self.stamp = Some(Stamp { metadata_index, sequence });
+        self
     }
 
     fn ask(&mut self, question: Question) -> Answer {
-        let mut out = self.machine.handle(NOW, Event { token: Token(0), key: key(), question });
+        let event = Event { token: Token(0), key: key(), question, stamp: self.stamp };
+        let mut out = self.machine.handle(NOW, event);
         self.log.append(&mut out.records);
         out.replies.remove(0).1
     }
@@ -118,6 +127,34 @@ fn a_leader_that_was_replaced_writes_no_more() {
     assert_eq!(coordinator.done(Question::Delete), Ok(()));
     assert_eq!(coordinator.done(Question::Delete), Ok(()));
     assert_eq!(coordinator.reloaded().read(9), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn delayed_and_duplicated_requests_do_not_undo_later_ones() {
+    let initialize = || Question::Initialize { state_epoch: 1, start_offset: 0 };
+    let release = || write(4, 0, &[batch(12, 15, RecordState::Available)]);
+    let accepted = [batch(12, 15, RecordState::Acknowledged)];
+    let mut coordinator = Written::new();
+    coordinator.at(7, 50).done(initialize()).unwrap();
+    coordinator.at(6, 0).read(4).unwrap();
+    coordinator.at(6, 1).done(release()).unwrap();
+    coordinator.at(6, 2).done(write(4, 10, &accepted)).unwrap();
+
+    // The stamps survive a coordinator failover.
+    let mut coordinator = coordinator.reloaded();
+    let delayed = Err(ErrorCode::FencedStateEpoch);
+    assert_eq!(coordinator.at(6, 1).done(release()), delayed);
+    assert_eq!(coordinator.at(7, 49).done(Question::Delete), delayed);
+    assert_eq!(coordinator.at(6, 99).done(initialize()), delayed);
+    assert_eq!(coordinator.at(7, 50).done(initialize()), Ok(()), "a retry is acknowledged");
+
+    // The leader restarts in the same epoch. A write of its previous process is still in flight.
+    let (_, state) = coordinator.at(8, 0).read(4).unwrap();
+    assert_eq!((state.start_offset, &*state.batches), (10, &accepted[..]));
+    assert_eq!(coordinator.at(6, 3).done(release()), delayed);
+
+    assert_eq!(coordinator.at(7, 51).done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.at(8, 1).read(4), Err(ErrorCode::InvalidRequest));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn what_has_not_begun_can_be_ended() {
         wait_for_coordinator(&mut session.client, OF_SHARE, &key);
         let partitions = vec![PartitionData { partition: 0 }];
         let topics = vec![DeleteStateData { topic_id, partitions }];
-        let request = Request { group_id: "share-ended".into(), topics };
+        let request = Request { group_id: "share-ended".into(), topics, ..Default::default() };
         let code = settled(|| session.client.call(0, &request).results[0].partitions[0].error_code);
         session.note("deleted", &code);
     });

@@ -18,12 +18,12 @@ fn a_share_partition_lives_as_in_kafka() {
         let read = |leader_epoch| {
             let partitions = vec![read::PartitionData { partition: 0, leader_epoch }];
             let topics = vec![read::ReadStateData { topic_id, partitions }];
-            read::Request { group_id: group_id(), topics }
+            read::Request { group_id: group_id(), topics, ..Default::default() }
         };
         let begin = |state_epoch| {
             let data = initialize::PartitionData { partition: 0, state_epoch, start_offset: 5 };
             let topics = vec![initialize::InitializeStateData { topic_id, partitions: vec![data] }];
-            initialize::Request { group_id: group_id(), topics }
+            initialize::Request { group_id: group_id(), topics, ..Default::default() }
         };
         let write = |state_epoch, leader_epoch| {
             let batch = write::StateBatch {
@@ -41,7 +41,7 @@ fn a_share_partition_lives_as_in_kafka() {
                 state_batches: vec![batch],
             };
             let topics = vec![write::WriteStateData { topic_id, partitions: vec![partition] }];
-            write::Request { group_id: group_id(), topics }
+            write::Request { group_id: group_id(), topics, ..Default::default() }
         };
         let _ = session.ask(0, &read(0));
         let _ = session.ask(1, &write(0, 0));
@@ -56,12 +56,16 @@ fn a_share_partition_lives_as_in_kafka() {
         for version in 0..=1 {
             let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: -1 }];
             let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
-            let _ = session.ask(version, &summary::Request { group_id: group_id(), topics });
+            let _ = session.ask(
+                version,
+                &summary::Request { group_id: group_id(), topics, ..Default::default() },
+            );
         }
         for _ in 0..2 {
             let partitions = vec![delete::PartitionData { partition: 0 }];
             let topics = vec![delete::DeleteStateData { topic_id, partitions }];
-            let _ = session.ask(0, &delete::Request { group_id: group_id(), topics });
+            let _ = session
+                .ask(0, &delete::Request { group_id: group_id(), topics, ..Default::default() });
         }
         let _ = session.ask(0, &read(4));
     });

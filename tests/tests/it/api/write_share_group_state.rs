@@ -10,6 +10,7 @@ fn a_partition_that_is_not_there_is_unknown() {
         session.wait_for_share_coordinator("share-nowhere", Uuid::ONE);
         let partitions = vec![PartitionData { partition: 0, ..Default::default() }];
         let topics = vec![WriteStateData { topic_id: Uuid::ONE, partitions }];
-        let _ = session.ask(0, &Request { group_id: "share-nowhere".into(), topics });
+        let _ = session
+            .ask(0, &Request { group_id: "share-nowhere".into(), topics, ..Default::default() });
     });
 }

@@ -107,7 +107,9 @@ pub(super) fn states(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
     macro_rules! ask {
         ($api:ident, $topic:ident, $data:expr) => {{
             let topics = vec![$api::$topic { topic_id, partitions: vec![$data] }];
-            caller.ask(version, &$api::Request { group_id, topics });
+            let mut request = $api::Request::default();
+            (request.group_id, request.topics) = (group_id, topics);
+            caller.ask(version, &request);
         }};
     }
     let partition = PARTITION;
