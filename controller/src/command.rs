@@ -216,6 +216,10 @@ pub struct RegisterBroker {
     /// The epoch in which the broker last stopped, if it surely still has all that it had then.
     /// Without it the broker leaves the in-sync replicas before it may lead (KIP-966).
     pub previous_broker_epoch: Option<i64>,
+    /// The epoch of the registration that this one replaces according to the sender's metadata, or -1 if
+    /// there is none. It keeps a delayed request from replacing a later registration. `None` skips the check.
+    #[serde(default)]
+    pub replaces_epoch: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -127,15 +127,26 @@ impl Membership {
 
     async fn register(
         &self,
-        registration: RegisterBroker,
+        mut registration: RegisterBroker,
     ) -> Result<Result<(), ApiError>, ControllerError> {
-        match self.decided(Command::RegisterBroker(registration)).await? {
-            Outcome::RegisterBroker(Ok(epoch)) => {
-                self.epoch.set(epoch);
-                Ok(Ok(()))
+        loop {
+            let known =
+                self.controller.image().brokers.get(registration.broker_id).map(|b| b.epoch);
+            registration.replaces_epoch = Some(known.unwrap_or(-1));
+            match self.decided(Command::RegisterBroker(registration.clone())).await? {
+                Outcome::RegisterBroker(Ok(epoch)) => {
+                    self.epoch.set(epoch);
+                    return Ok(Ok(()));
+                }
+                // This node's metadata was behind.
+                Outcome::RegisterBroker(Err(error))
+                    if error.code == ErrorCode::StaleBrokerEpoch =>
+                {
+                    sleep(EAGER_INTERVAL).await;
+                }
+                Outcome::RegisterBroker(Err(error)) => return Ok(Err(error)),
+                other => return Err(unexpected(&other)),
             }
-            Outcome::RegisterBroker(Err(error)) => Ok(Err(error)),
-            other => Err(unexpected(&other)),
         }
     }
 

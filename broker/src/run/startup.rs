@@ -293,6 +293,7 @@ impl Node {
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
             previous_broker_epoch: self.stopped_epoch,
+            replaces_epoch: None,
         };
         let heartbeat_ms = config.controller.broker_heartbeat_interval_ms;
         Ok(Membership {

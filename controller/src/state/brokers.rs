@@ -20,6 +20,18 @@ pub(super) fn register(
     out: &mut Vec<MetadataRecord>,
 ) -> Result<i64, ApiError> {
     check_registration(image, request)?;
+    if let Some(current) = image.brokers.get(request.broker_id)
+        && let Some(replaces) = request.replaces_epoch.filter(|epoch| *epoch != current.epoch)
+    {
+        // A retry or duplicate of the request that created the current registration changes nothing.
+        if request.incarnation_id == current.incarnation_id {
+            return Ok(current.epoch);
+        }
+        return Err(ApiError::new(
+            ErrorCode::StaleBrokerEpoch,
+            format!("Expected to replace broker epoch {replaces}, but it is {}", current.epoch),
+        ));
+    }
     let is_whole = if let Some(earlier) = image.brokers.get(request.broker_id) {
         check_is_same_node(earlier, request)?;
         // The same process has lost nothing: it repeats a registration whose answer it did not get.

@@ -34,6 +34,8 @@ pub(super) fn decide(
     let state = HeartbeatState { caught_up, fenced: broker.fenced, may_shut_down: false };
     match heartbeat.wish {
         BrokerWish::ShutDown => Ok(shut_down(image, broker, state, context, out)),
+        // A shutdown is final within a broker epoch, so this heartbeat was delayed.
+        BrokerWish::Serve if broker.in_controlled_shutdown => Ok(state),
         // It is unfenced at its next heartbeat, without them.
         BrokerWish::Serve if lose_directories(image, broker, heartbeat, context, out) => Ok(state),
         BrokerWish::Serve if broker.fenced && caught_up => {
@@ -72,7 +74,7 @@ fn shut_down(
         broker_id: broker.id,
         broker_epoch: broker.epoch,
         fenced: is_moved.then_some(true),
-        in_controlled_shutdown: (!is_moved).then_some(true),
+        in_controlled_shutdown: Some(true),
         ..BrokerRegistrationChange::default()
     }));
     HeartbeatState { fenced: is_moved, may_shut_down: is_moved, ..state }

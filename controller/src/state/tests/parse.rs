@@ -297,7 +297,7 @@ pub(super) fn directory(number: u8) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// `register BROKER [dirs=11,12] [stopped=EPOCH] [repeated] [FEATURE=NEWEST]`: a new process, unless it says that it
+/// `register BROKER [dirs=11,12] [stopped=EPOCH] [replaces=EPOCH] [repeated] [FEATURE=NEWEST]`: a new process, unless it says that it
 /// repeats its last registration.
 fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
     let broker_id = number(words[0]);
@@ -320,6 +320,7 @@ fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
                 let name = name.into();
                 request.features.push(BrokerFeature { name, min_supported, max_supported });
             }
+            ("replaces", epoch) => request.replaces_epoch = Some(number(epoch)),
             ("stopped", epoch) => request.previous_broker_epoch = Some(number(epoch)),
             (other, _) => panic!("unknown {other}"),
         }
