@@ -398,6 +398,7 @@ impl ReplicaManager {
         if let Some(partition) = slot
             && (partition.log().is_some() || !(is_refilled || restarts_empty))
         {
+            self.assignments.correct(&self.logs, partition, assigned);
             let isr_changed = partition.update(registration);
             changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));
             changes.here.push(partition.clone());
