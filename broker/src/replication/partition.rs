@@ -301,7 +301,7 @@ impl Partition {
     ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id {
-            return Err(NotUsable::NotLeader(leadership));
+            return Err(self.not_leader(leadership));
         }
         Ok((log.ok_or(NotUsable::Offline)?, leadership))
     }
@@ -314,9 +314,18 @@ impl Partition {
     ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id && !self.replication().is_in_sync_here {
-            return Err(NotUsable::NotLeader(leadership));
+            return Err(self.not_leader(leadership));
         }
         Ok((log.ok_or(NotUsable::Offline)?, leadership))
+    }
+
+    /// A partition that has no leader because this broker's log is missing reports the storage error, as in Kafka.
+    fn not_leader(&self, leadership: Leadership) -> NotUsable {
+        if leadership.leader < 0 && self.log.is_none() {
+            NotUsable::Offline
+        } else {
+            NotUsable::NotLeader(leadership)
+        }
     }
 
     /// The log of this broker's replica, in sync or not: for those who compare replicas.
