@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::image::MetadataImage;
 use crate::image::controllers::ControllerEndpoint;
 use crate::image::security::ScramCredential;
 use crate::image::voters::{Voter, VoterSet};
+use crate::observer::fallback;
 use crate::observer::serving::Observers;
 use crate::peers::Peers;
 use crate::publisher::{Listener, Publisher};
@@ -203,6 +205,10 @@ pub(crate) struct Shared {
     /// Who follows this node without a vote.
     pub(crate) observers: Mutex<Observers>,
     state: watch::Sender<ControllerState>,
+    /// The number of rounds that the raft thread has completed.
+    rounds: AtomicU64,
+    /// True while the raft thread is blocked and another node is the active controller.
+    is_bypassed: watch::Sender<bool>,
 }
 
 impl ControllerNode {
@@ -223,12 +229,13 @@ impl ControllerNode {
         let me = config.me;
         let (takes_part, endpoint) = (config.listed.contains(&me.node_id), config.endpoint.clone());
         let (handle, receiver) = ControllerHandle::new(&config, peers.clone())?;
-        let node = Node::new(config, store, rules)?;
+        let node = Node::new(config.clone(), store, rules)?;
         // What it knows may be old: another member may have taken its place since.
         let may_be_new = takes_part && !node.image().voters.is_sole_voter(&me);
         let shared = handle.shared.clone();
         shared.set_quorum(node.quorum_status());
         let publisher = Publisher::start(listener, shared.clone()).map_err(StartError::Thread)?;
+        let publications = publisher.publications();
         let driver = Driver::new(node, publisher, receiver, shared, peers);
         let driver = driver.map_err(StartError::Thread)?;
         std::thread::Builder::new()
@@ -237,6 +244,11 @@ impl ControllerNode {
             .map_err(StartError::Thread)?;
         if may_be_new && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(handle.clone().take_part(endpoint));
+        }
+        if !handle.others.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(fallback::run(handle.clone(), config, publications));
         }
         Ok(handle)
     }
@@ -260,6 +272,8 @@ impl ControllerHandle {
             leader: watch::Sender::new(None),
             observers: Mutex::default(),
             state: state_sender,
+            rounds: AtomicU64::new(0),
+            is_bypassed: watch::Sender::new(false),
         });
         let (events, receiver) =
             driver::queue(COMMANDS_IN_FLIGHT_MAX + RECEIVED_MAX + OTHER_EVENTS_MAX);
@@ -307,6 +321,18 @@ impl ControllerHandle {
     /// Decides a command here, if this node leads, and waits until it is committed, replayed and told
     /// to the listener.
     pub(crate) async fn decide(&self, command: Command) -> Result<Outcome, ControllerError> {
+        if self.shared.is_bypassed() {
+            return Err(ControllerError::NotController { leader: self.leader() });
+        }
+        let mut is_bypassed = self.shared.is_bypassed.subscribe();
+        tokio::select! {
+            biased;
+            result = self.decide_on_raft_thread(command) => result,
+            _bypassed = is_bypassed.wait_for(|is| *is) => Err(ControllerError::OutcomeUnknown),
+        }
+    }
+
+    async fn decide_on_raft_thread(&self, command: Command) -> Result<Outcome, ControllerError> {
         // The semaphore is never closed, so there always is a permit in the end.
         let permit = self.permits.clone().acquire_owned().await.ok();
         let (sender, answer) = oneshot::channel();
@@ -438,6 +464,22 @@ impl ControllerHandle {
 impl Shared {
     pub(crate) fn leader(&self) -> Option<i32> {
         *self.leader.borrow()
+    }
+
+    pub(crate) fn count_round(&self) {
+        self.rounds.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn rounds(&self) -> u64 {
+        self.rounds.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_bypassed(&self) -> bool {
+        *self.is_bypassed.borrow()
+    }
+
+    pub(crate) fn set_bypassed(&self, is_bypassed: bool) {
+        self.is_bypassed.send_replace(is_bypassed);
     }
 
     pub(crate) fn publish(&self, image: Arc<MetadataImage>) {

@@ -2,6 +2,7 @@
 //! the voters (`serving.rs` is their side) and replays it. It keeps nothing on its disk, since a broker that starts has to ask the
 //! quorum anyway, and it goes on with what it has when the quorum is gone.
 
+pub(crate) mod fallback;
 pub(crate) mod serving;
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::handle::{
 };
 use crate::image::{LogPosition, MetadataImage};
 use crate::peers::Peers;
-use crate::publisher::{Listener, Publication, Publisher};
+use crate::publisher::{Listener, Publication, Publications, Publisher};
 use crate::raft::driver::{Event, Room};
 use crate::raft::node::{NodeError, check_cluster, replay_entry};
 use crate::raft::{snapshot, store};
@@ -44,17 +45,18 @@ impl ControllerNode {
     ) -> Result<ControllerHandle, StartError> {
         let (handle, receiver) = ControllerHandle::new(&config, peers)?;
         let publisher = Publisher::start(listener, handle.shared().clone());
+        let publisher = publisher.map_err(StartError::Thread)?;
         let observer = Observer {
             config,
             image: MetadataImage::default(),
             is_current: false,
             published: LogPosition::default(),
-            publisher: publisher.map_err(StartError::Thread)?,
+            publications: publisher.publications(),
             shared: handle.shared().clone(),
         };
         std::thread::Builder::new()
             .name("metadata".to_owned())
-            .spawn(move || observer.run(&receiver))
+            .spawn(move || observer.run(&receiver, publisher))
             .map_err(StartError::Thread)?;
         tokio::spawn(pull(handle.clone()));
         Ok(handle)
@@ -73,16 +75,7 @@ async fn pull(handle: ControllerHandle) {
             turn = handle.next_to_ask(turn);
         }
         let Some(asked) = leader.or(turn) else { return };
-        let request = Request {
-            from_node: handle.node_id(),
-            from_directory: handle.me().directory_id,
-            last_index: last.index.cast_signed(),
-            last_term: last.term.cast_signed(),
-            max_wait_ms: i32::try_from(WAIT_MAX.as_millis()).unwrap_or(i32::MAX),
-            max_bytes: BYTES_MAX,
-            ..Request::default()
-        };
-        match handle.peers().fetch(asked, request).await {
+        match handle.peers().fetch(asked, fetch_request(&handle, last, WAIT_MAX)).await {
             Ok(response) if is_about_the_log(&response) => {
                 let (sender, replayed) = oneshot::channel();
                 handle.tell(|room| Event::Fetched(Fetched { response, replayed: sender, room }));
@@ -109,6 +102,19 @@ async fn pull(handle: ControllerHandle) {
     }
 }
 
+/// Returns a request for the committed entries after `last`.
+fn fetch_request(handle: &ControllerHandle, last: LogPosition, max_wait: Duration) -> Request {
+    Request {
+        from_node: handle.node_id(),
+        from_directory: handle.me().directory_id,
+        last_index: last.index.cast_signed(),
+        last_term: last.term.cast_signed(),
+        max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
+        max_bytes: BYTES_MAX,
+        ..Request::default()
+    }
+}
+
 fn is_about_the_log(response: &Response) -> bool {
     [ErrorCode::None.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&response.error_code)
 }
@@ -128,12 +134,12 @@ struct Observer {
     is_current: bool,
     /// The position of the image that was published last.
     published: LogPosition,
-    publisher: Publisher,
+    publications: Publications,
     shared: Arc<Shared>,
 }
 
 impl Observer {
-    fn run(mut self, events: &Receiver<Event>) {
+    fn run(mut self, events: &Receiver<Event>, publisher: Publisher) {
         let state = loop {
             match events.recv() {
                 Ok(Event::Submit { reply, .. }) => {
@@ -153,7 +159,7 @@ impl Observer {
                 Ok(_) => {}
             }
         };
-        drop(self.publisher);
+        drop(publisher);
         self.shared.set_state(state);
     }
 
@@ -185,7 +191,7 @@ impl Observer {
         // Nobody hears of an image that is older than what the cluster knew at the start.
         if self.is_current && self.published != self.image.last_applied {
             self.published = self.image.last_applied;
-            self.publisher.publish(Publication {
+            self.publications.publish(Publication {
                 image: Some(Arc::new(self.image.clone())),
                 answers: Vec::new(),
                 is_current: becomes_current,

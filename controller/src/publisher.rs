@@ -15,7 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::command::Outcome;
 use crate::delta::MetadataDelta;
 use crate::handle::{ControllerError, ControllerState, Shared};
-use crate::image::MetadataImage;
+use crate::image::{LogPosition, MetadataImage};
 
 /// Is told of each new image before anyone can see it. Gets what changed, then the image.
 pub type Listener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;
@@ -75,7 +75,31 @@ struct Tray {
 #[derive(Default)]
 struct Next {
     publication: Publication,
+    /// The position of the newest image that was ever left here.
+    newest: LogPosition,
     is_last: bool,
+}
+
+/// A handle through which publications reach the publisher's thread.
+#[derive(Clone)]
+pub(crate) struct Publications(Arc<Tray>);
+
+impl Publications {
+    /// Queues `publication`. An image that is older than an earlier one is dropped: after a hang, the raft thread
+    /// replays entries that the node has fetched from other voters already.
+    pub(crate) fn publish(&self, mut publication: Publication) {
+        if publication.is_empty() {
+            return;
+        }
+        let mut next = self.0.next.lock();
+        publication.image.take_if(|image| image.last_applied.index < next.newest.index);
+        if let Some(image) = &publication.image {
+            next.newest = image.last_applied;
+        }
+        next.publication.add(publication);
+        drop(next);
+        self.0.filled.notify_one();
+    }
 }
 
 /// The running thread. Dropping it waits until everything is told.
@@ -97,11 +121,11 @@ impl Publisher {
 
     /// Has this told soon.
     pub(crate) fn publish(&self, publication: Publication) {
-        if publication.is_empty() {
-            return;
-        }
-        self.tray.next.lock().publication.add(publication);
-        self.tray.filled.notify_one();
+        self.publications().publish(publication);
+    }
+
+    pub(crate) fn publications(&self) -> Publications {
+        Publications(self.tray.clone())
     }
 }
 

@@ -62,7 +62,7 @@ impl ControllerHandle {
     /// Answers a node that does not vote: what was committed after the last entry that it has, or
     /// everything.
     pub async fn serve_fetch(&self, request: Request) -> Response {
-        if *self.state().borrow() != ControllerState::Ready {
+        if *self.state().borrow() != ControllerState::Ready || self.shared().is_bypassed() {
             let error_code = ErrorCode::NotLeaderOrFollower.code();
             return Response { error_code, ..Response::default() };
         }

@@ -179,6 +179,7 @@ impl Driver {
 
     fn round(&mut self) -> Result<(), NodeError> {
         self.node.process(now_ms())?;
+        self.shared.count_round();
         self.send();
         self.shared.set_quorum(self.node.quorum_status());
         self.publisher.publish(self.node.take_publication());
