@@ -4,20 +4,110 @@
 //! is long, or that waits for a disk, first hands the worker's other tasks to another thread. That
 //! costs some microseconds, so what is short stays as it is: the dispatch table says which is which,
 //! and Produce finds out as it goes.
+//!
+//! A short disk call can still block indefinitely if the disk hangs. The runtime therefore has one more worker than
+//! may be inside such calls at a time, so that one worker always remains for heartbeats and redirects.
 
+use std::io;
+use std::num::NonZeroUsize;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use storage::fs::watch::{BlockingHook, Latency, set_blocking_hook};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// How long a worker waits for a [`DiskPermit`] before it assumes that the holders are blocked.
+const PERMIT_WAIT: Duration = Duration::from_millis(1);
+
+/// The number of workers that may still enter a short disk call.
+static DISK_PERMITS: AtomicUsize = AtomicUsize::new(0);
+
+/// True if a wait for a permit has timed out and no permit has been released since.
+static ARE_PERMITS_STUCK: AtomicBool = AtomicBool::new(false);
+
+/// Builds the runtime of a node, once per process. It has one worker per core, or `TOKIO_WORKER_THREADS`, plus one.
+///
+/// # Errors
+/// Returns an error if the runtime's threads or descriptors cannot be created.
+pub fn runtime() -> io::Result<Runtime> {
+    let configured = std::env::var("TOKIO_WORKER_THREADS").ok();
+    let configured = configured.and_then(|count| count.parse::<NonZeroUsize>().ok());
+    let permits = configured.or_else(|| available_parallelism().ok()).map_or(1, usize::from);
+    DISK_PERMITS.store(permits, Ordering::Relaxed);
+    Builder::new_multi_thread()
+        .enable_all()
+        .worker_threads(permits + 1)
+        .thread_name("worker")
+        .on_thread_start(|| {
+            set_blocking_hook(Some(call_disk));
+        })
+        .build()
+}
+
+/// Runs a disk call directly if it is short and a permit is available, and through [`allow`] otherwise.
+fn call_disk(latency: Latency, call: &mut dyn FnMut()) {
+    let permit = if latency == Latency::Short { DiskPermit::acquire() } else { None };
+    allow_if(permit.is_none(), call);
+}
+
+/// Allows one worker to make a short disk call without handing off its tasks.
+struct DiskPermit;
+
+impl DiskPermit {
+    fn acquire() -> Option<Self> {
+        let mut deadline = None;
+        loop {
+            let take = |free: usize| free.checked_sub(1);
+            if DISK_PERMITS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+                return Some(Self);
+            }
+            if ARE_PERMITS_STUCK.load(Ordering::Relaxed) {
+                return None;
+            }
+            let now = Instant::now();
+            if now >= *deadline.get_or_insert(now + PERMIT_WAIT) {
+                ARE_PERMITS_STUCK.store(true, Ordering::Relaxed);
+            }
+            // There are more workers than cores, so a holder may be waiting for this core.
+            std::thread::yield_now();
+        }
+    }
+}
+
+impl Drop for DiskPermit {
+    fn drop(&mut self) {
+        DISK_PERMITS.fetch_add(1, Ordering::Relaxed);
+        if ARE_PERMITS_STUCK.load(Ordering::Relaxed) {
+            ARE_PERMITS_STUCK.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Restores the thread's blocking hook, also after a panic.
+struct SuspendedHook(Option<BlockingHook>);
+
+impl Drop for SuspendedHook {
+    fn drop(&mut self) {
+        set_blocking_hook(self.0);
+    }
+}
 
 /// Does `work` while the other tasks of this worker go on elsewhere.
 pub fn allow<T>(work: impl FnOnce() -> T) -> T {
-    // A runtime of one thread, as some tests have, has nowhere to go.
-    let has_threads = Handle::try_current()
-        .is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if has_threads { tokio::task::block_in_place(work) } else { work() }
+    // This thread stops being a worker, so its disk calls need no permit.
+    let _hook = SuspendedHook(set_blocking_hook(None));
+    if threaded_runtime().is_some() { tokio::task::block_in_place(work) } else { work() }
+}
+
+/// Returns the current runtime, unless it has only one thread, as in simulations and some tests.
+pub fn threaded_runtime() -> Option<Handle> {
+    Handle::try_current()
+        .ok()
+        .filter(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// [`allow`], if the work is long.

@@ -2,6 +2,7 @@
 
 use controller::ControllerError;
 use protocol_codec::ErrorCode;
+use storage::log::Unwritable;
 use storage::log::producer_state::ProducerStateError;
 use storage::log::retention::DeleteRecordsError;
 use storage::{AppendError, NotDurable, ReadError, SegmentError};
@@ -29,7 +30,9 @@ impl ToErrorCode for NotUsable {
 impl ToErrorCode for AppendError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            AppendError::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
+            AppendError::NotLeader { .. } | AppendError::Unwritable(Unwritable::DirHung { .. }) => {
+                ErrorCode::NotLeaderOrFollower
+            }
             AppendError::Producer(error) => error.error_code(),
             AppendError::Unverified(_) => ErrorCode::InvalidTxnState,
             AppendError::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,

@@ -12,6 +12,7 @@
 //! | [`net`] | listeners, connections, frames in and out, limits |
 //! | [`dispatch`] | the one table of served APIs, and the wrapper around every request |
 //! | [`blocking`] | where long work goes, so that it does not hold up other clients |
+//! | [`watchdog`] | abandons tasks that are stuck behind a hung disk |
 //! | [`handlers`] | one file for each API |
 //! | [`replication`] | the partitions of this broker: appends, reads, waiting |
 //! | [`coordinator`] | what every coordinator is made of: shards, loading, timers |
@@ -73,3 +74,4 @@ pub mod share;
 mod simulation;
 pub mod telemetry;
 pub mod transaction;
+pub mod watchdog;

@@ -9,6 +9,7 @@
 //! requests; what is under way finishes; the controller stops, then the logs are closed and marked
 //! clean. A node that still waits for its cluster stops in the same way.
 
+mod disk_monitor;
 mod follow;
 mod gauges;
 mod lifecycle;
@@ -38,11 +39,7 @@ pub fn run(
 ) -> Result<(), StartError> {
     crate::net::rlimit::raise_open_files();
     crate::security::core_dumps::leave_none();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("worker")
-        .build()
-        .map_err(StartError::Runtime)?;
+    let runtime = crate::blocking::runtime().map_err(StartError::Runtime)?;
     let guards = Guards::of(&config);
     let result = runtime.block_on(async {
         let signals = shutdown::Signals::new().map_err(StartError::Signals)?;

@@ -77,7 +77,7 @@ pub enum Command {
         wish: BrokerWish,
         /// Its log directories that failed since it started.
         offline_dirs: Vec<Uuid>,
-        /// Those that have no room now.
+        /// Its log directories that temporarily refuse appends, because they are full or hung.
         #[serde(default)]
         full_dirs: Vec<Uuid>,
     },

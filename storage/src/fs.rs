@@ -21,12 +21,15 @@ mod faulty;
 mod mem;
 mod paced;
 mod real;
+pub mod watch;
+mod watched;
 mod window;
 
 pub use faulty::{Fault, FaultyFs, Op, Rule};
 pub use mem::{MemFs, PowerCut, Survivors, Unsynced};
 pub(crate) use paced::PacedFs;
 pub use real::RealFs;
+pub(crate) use watched::WatchedFs;
 pub(crate) use window::{Crc, WINDOW_BYTES, WindowReader};
 
 /// How a file is opened. Every mode but `Read` allows reading and writing.
@@ -123,6 +126,11 @@ pub trait File: Debug + Send + Sync + 'static {
     fn len(&self) -> io::Result<u64>;
     /// The file's descriptor, for `sendfile` and for locks; `None` where there is none.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// Returns the watch that must track calls on [`File::as_fd`], if the file is in a log directory.
+    fn watch(&self) -> Option<&watch::IoWatch> {
+        None
+    }
 
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

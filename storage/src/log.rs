@@ -94,6 +94,7 @@ use protocol_codec::Uuid;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
+use crate::fs::watch::IoMutex;
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
 use crate::segment::kept::SegmentDir;
@@ -158,7 +159,7 @@ pub struct Log {
     /// Held while the files of segments are synced: the kernel tells of an error only once. Taken
     /// after `sync_lock`, before `writer`.
     file_lock: Mutex<()>,
-    writer: Mutex<Writer>,
+    writer: IoMutex<Writer>,
     waiters: Mutex<Waiters>,
     queue_state: QueueState,
     /// Why this log takes no appends any more, though its directory may.
@@ -247,7 +248,7 @@ impl Log {
             replicas_in_sync: AtomicBool::new(true),
             sync_lock: Mutex::new(()),
             file_lock: Mutex::new(()),
-            writer: Mutex::new(writer),
+            writer: IoMutex::new(writer),
             waiters: Mutex::default(),
             queue_state: QueueState::default(),
             failed: OnceLock::new(),
@@ -338,6 +339,12 @@ impl Log {
     /// Whether the log takes no writes any more, and why.
     pub fn failure(&self) -> Option<Unwritable> {
         self.check_writable().err()
+    }
+
+    /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
+    /// producers or leader epochs would block. Reading records does not take the lock.
+    pub fn is_blocked(&self) -> bool {
+        self.dir().is_hung() && self.writer.try_lock().is_none()
     }
 
     /// A copy of what is known of each producer.

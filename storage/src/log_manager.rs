@@ -1,7 +1,7 @@
 //! All logs of a node, over its log directories.
 //!
-//! The map of logs is behind one lock, under which the disk is only accessed to rename the folder of
-//! a deleted partition. What the logs need from time to time (retention, checkpoints, delayed
+//! The map of logs is behind one lock, under which the disk is only accessed during startup.
+//! What the logs need from time to time (retention, checkpoints, delayed
 //! removal) is done by [`LogManager::tick`], on this manager's own thread if
 //! [`LogManager::start_ticking`] was called. An idle log costs a tick no disk access.
 //!
@@ -206,6 +206,8 @@ struct Logs {
     failed: HashMap<TopicPartition, FailedLog>,
     /// Folders that were missing at the start and nobody has asked for.
     lost: HashMap<TopicPartition, Vec<Lost>>,
+    /// Partitions whose deletion waits for a hung directory, with the index of that directory.
+    deleting: HashMap<TopicPartition, usize>,
     /// Logs in each directory.
     counts: Vec<usize>,
 }
@@ -274,13 +276,15 @@ impl LogManager {
         online.filter_map(|dir| dir.directory_id).collect()
     }
 
-    /// The ids of the directories that have no room now.
+    /// Returns the IDs of the directories that temporarily refuse appends, because they are full or hung.
     pub fn full_directory_ids(&self) -> Vec<Uuid> {
-        let full = self.dirs.iter().filter(|dir| dir.is_online() && dir.log_dir().is_full());
+        let full =
+            self.dirs.iter().filter(|dir| dir.is_online() && dir.log_dir().refuses_appends());
         full.filter_map(|dir| dir.directory_id).collect()
     }
 
-    pub(crate) fn log_dirs(&self) -> impl Iterator<Item = &Arc<LogDir>> {
+    /// Returns all configured log directories.
+    pub fn log_dirs(&self) -> impl Iterator<Item = &Arc<LogDir>> {
         self.dirs.iter().map(ManagedDir::log_dir)
     }
 

@@ -40,8 +40,13 @@ impl Node {
     /// Sets one `server.properties` key.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {
-        self.properties.push((key.to_owned(), value.to_owned()));
+        self.set(key, value);
         self
+    }
+
+    /// Sets one `server.properties` key for the next start.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.properties.push((key.to_owned(), value.to_owned()));
     }
 
     /// Keeps the logs below a directory of the caller's.

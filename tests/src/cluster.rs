@@ -150,6 +150,11 @@ impl Cluster {
         self.members[index(id)].node.move_to(disk);
     }
 
+    /// Sets one `server.properties` key of one node for its next start.
+    pub fn configure(&mut self, id: i32, key: &str, value: &str) {
+        self.members[index(id)].node.set(key, value);
+    }
+
     /// The wall clock of a node.
     #[must_use]
     pub fn clock_of(&self, id: i32) -> &Clock {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::process::PATIENCE;
+use crate::process::{PATIENCE, Process};
 
 /// `_IOR('X', 125, __u32)` with `EXT4_GOING_FLAGS_NOLOGFLUSH`; the tests crate has no unsafe code,
 /// so the call is made by the Python that it needs anyway.
@@ -19,6 +19,25 @@ use crate::process::PATIENCE;
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys\n\
 assert os.path.ismount(sys.argv[1]), 'no disk of its own'\n\
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
+
+/// Freezes the file system at `$0` until standard input closes, which also happens if the test is killed.
+/// The `mountpoint` check keeps it from freezing the machine's own disk if the mount is missing.
+const FREEZE: &str = r#"trap '' INT TERM HUP PIPE
+mountpoint -q "$0" && fsfreeze --freeze "$0" || exit 1
+echo frozen; cat; fsfreeze --unfreeze "$0""#;
+
+/// Keeps a disk frozen until it is dropped. Drop it before any process that uses the disk, because not even SIGKILL
+/// ends a process that is blocked on a frozen file system.
+#[derive(Debug)]
+#[must_use]
+pub struct Frozen(Process);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let status = self.0.wait_for_end();
+        assert!(status.success() || std::thread::panicking(), "cannot thaw: {}", self.0.output());
+    }
+}
 
 /// A mounted file system. Dropping it unmounts and removes it.
 #[derive(Debug)]
@@ -58,6 +77,15 @@ impl LoopDisk {
     /// Cuts the power. What still runs on the disk gets I/O errors from here on.
     pub fn cut_power(&self) {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(self.path()));
+    }
+
+    /// Makes the disk hang: every write blocks until the result is dropped.
+    pub fn freeze(&self) -> Frozen {
+        let mut command = Command::new("sh");
+        let frozen =
+            Frozen(Process::start("fsfreeze", command.args(["-c", FREEZE]).arg(self.path())));
+        let _ = frozen.0.wait_for_line("frozen");
+        frozen
     }
 
     /// Brings the disk back after its power was cut. Whoever used it must have ended.

@@ -29,8 +29,11 @@ fn describe(
     dir: LogDirDescription,
     asked: impl Fn(&TopicPartition) -> bool,
 ) -> DescribeLogDirsResult {
-    let error =
-        if dir.offline_reason.is_some() { ErrorCode::KafkaStorageError } else { ErrorCode::None };
+    let error = match dir.offline_reason {
+        Some(_) => ErrorCode::KafkaStorageError,
+        None if dir.is_hung => ErrorCode::RequestTimedOut,
+        None => ErrorCode::None,
+    };
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in dir.logs.iter().filter(|log| asked(&log.partition)) {
         topics.entry(&log.partition.topic).or_default().push(partition(log));

@@ -38,6 +38,7 @@ use crate::replication::Partition;
 use crate::replication::produce_wait::ProduceWait;
 use crate::replication::replica_manager::TopicReplicas;
 use crate::security::{Operation, Resource};
+use crate::watchdog;
 
 /// Kafka's admin client may write to internal topics, nobody else.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -284,6 +285,10 @@ impl<'a> Produce<'a> {
     ) -> Result<Option<Appended>, Refusal> {
         if !self.may_write_internal && is_internal(&topic.name) {
             return Err(ErrorCode::InvalidTopicException.into());
+        }
+        if watchdog::is_abandoned() {
+            // The disk blocked an earlier batch of this request, and the client has retried all of them since.
+            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         let absent = || absent_by_name(&self.broker.image(), &topic.name, data.index);
         let partition = topic.partition(data.index).ok_or_else(absent)?;

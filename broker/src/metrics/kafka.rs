@@ -40,6 +40,7 @@ pub struct ReplicaManagerGauges {
     pub max_lag: i64,
     pub producer_ids: usize,
     pub offline_log_directories: usize,
+    pub hung_log_directories: usize,
     /// Sealed files that the scrub found damaged.
     pub damaged_files: usize,
 }
@@ -186,6 +187,11 @@ impl ReplicaManagerGauges {
                 "kafka_log_logmanager_offlinelogdirectorycount",
                 "Log directories that failed.",
                 self.offline_log_directories,
+            ),
+            (
+                "barnabas_log_hung_directories",
+                "Log directories whose disk does not respond.",
+                self.hung_log_directories,
             ),
             (
                 "barnabas_log_damaged_files",

@@ -8,6 +8,8 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::Shutdown;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -31,6 +33,7 @@ use crate::context::ConnectionInfo;
 use crate::dispatch::{self, Fault};
 use crate::logging::repeats::{self, Client};
 use crate::security::Principal;
+use crate::watchdog::{self, Registration};
 
 /// When this much waits to be written, no further request is started.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
@@ -61,6 +64,8 @@ pub enum End {
     Idle,
     #[error("the client has not authenticated in time")]
     Stranger,
+    #[error("a hung disk blocked it")]
+    HungDisk,
     #[error(transparent)]
     Late(#[from] Late),
     #[error("the client does not read its answers")]
@@ -97,6 +102,7 @@ pub async fn serve(
         (&net.budget, settings.frame_bytes_max)
     };
     let mut connection = Connection {
+        watched: watch(&transport),
         transport,
         net,
         broker,
@@ -115,7 +121,8 @@ pub async fn serve(
         last_activity: Instant::now(),
         timer: Box::pin(tokio::time::sleep(idle)),
     };
-    let end = connection.run().await;
+    let task = connection.watched.task();
+    let end = task.run(pin!(connection.run())).await.unwrap_or(End::HungDisk);
     connection.report(&end);
     if let End::Foreign(Foreign::Http) = end {
         connection.output.push(Bytes::from_static(foreign::HTTP_ANSWER));
@@ -124,7 +131,23 @@ pub async fn serve(
     connection.transport.say_goodbye();
 }
 
+/// Has the watchdog shut the socket down if the connection's task gets stuck, so that the client retries without
+/// waiting for its request timeout. The caller must drop the result before `transport`.
+fn watch(transport: &Transport) -> Registration {
+    let descriptor = transport.socket().as_raw_fd();
+    Registration::new(move || {
+        #[expect(unsafe_code, reason = "a duplicate would double the descriptors per connection")]
+        // SAFETY: This callback cannot run after the registration is dropped, and the socket is open until then.
+        let socket = unsafe { BorrowedFd::borrow_raw(descriptor) };
+        if let Err(error) = socket2::SockRef::from(&socket).shutdown(Shutdown::Both) {
+            tracing::debug!(%error, "Cannot shut down a connection that a hung disk blocks");
+        }
+    })
+}
+
 struct Connection<'a> {
+    /// Declared before `transport`, so that it is dropped first; see [`watch`].
+    watched: Registration,
     transport: Transport,
     net: &'a NetContext,
     broker: &'a Broker,
@@ -204,6 +227,9 @@ impl Connection<'_> {
             }
             if self.output.bytes() > OUTPUT_BYTES_MAX || self.turn == 0 {
                 return Ok(true);
+            }
+            if watchdog::is_abandoned() {
+                return Err(End::HungDisk);
             }
             if self.net.is_draining() || self.muted_until.is_some() {
                 return Ok(false);
@@ -481,7 +507,7 @@ impl Connection<'_> {
     fn report(&self, end: &End) {
         let peer = self.info.peer;
         match end {
-            End::ByClient | End::Shutdown | End::Idle => {
+            End::ByClient | End::Shutdown | End::Idle | End::HungDisk => {
                 tracing::debug!(%peer, "Connection closed: {end}");
             }
             End::Io(error) if is_disconnect(error) => {

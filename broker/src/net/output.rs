@@ -317,7 +317,12 @@ fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
     let len = region.len.min(SENDFILE_BYTES_MAX);
     let mut position = region.position;
     let sent = stream.try_io(Interest::WRITABLE, || {
-        rustix::fs::sendfile(stream, file, Some(&mut position), len).map_err(io::Error::from)
+        let mut send = || rustix::fs::sendfile(stream, file, Some(&mut position), len);
+        let sent = match region.file.watch() {
+            Some(watch) => watch.call(fs::watch::Latency::Short, send),
+            None => send(),
+        };
+        sent.map_err(io::Error::from)
     })?;
     if sent == 0 {
         // The file is shorter than its index says: the rest of the answer cannot be made.

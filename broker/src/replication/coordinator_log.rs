@@ -1,12 +1,16 @@
 //! The partitions of an internal topic, as its coordinator writes and reads them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol_codec::records::{ValidatedBatch, split_batches};
+use storage::log::Unwritable;
 use storage::{NotDurable, RequiredAcks};
+use tokio::runtime::Handle;
 
 use super::{Partition, ReplicaManager};
+use crate::blocking;
 use crate::broker::Clock;
 use crate::config::LiveConfig;
 use crate::coordinator::log::{AppendDone, AppendError, CoordinatorLog, ReplayError, Write};
@@ -15,23 +19,53 @@ use crate::error_mapping::ToErrorCode;
 /// How much a replay reads at a time. One batch may be larger.
 const REPLAY_BYTES: usize = 1 << 20;
 
+/// How often an append that waits for a hung directory checks whether it can proceed.
+const HUNG_RETRY: Duration = Duration::from_millis(50);
+
 /// The internal topic's partitions on this broker.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ReplicaLog {
     topic: &'static str,
     replicas: Arc<ReplicaManager>,
     config: Arc<LiveConfig>,
     clock: Clock,
+    /// Runs the appends. `None` on a single-threaded runtime, where they run on the caller's thread.
+    runtime: Option<Handle>,
+}
+
+enum NotAppended {
+    /// The log directory is hung, and nothing was written.
+    Hung,
+    Failed(AppendError),
+}
+
+impl From<AppendError> for NotAppended {
+    fn from(error: AppendError) -> Self {
+        Self::Failed(error)
+    }
 }
 
 impl ReplicaLog {
+    /// Must be called within the runtime.
     pub fn new(
         topic: &'static str,
         replicas: Arc<ReplicaManager>,
         config: Arc<LiveConfig>,
         clock: Clock,
     ) -> Self {
-        Self { topic, replicas, config, clock }
+        Self { topic, replicas, config, clock, runtime: blocking::threaded_runtime() }
+    }
+
+    /// Appends on the current thread. If the directory is hung, waits until it resumes or leadership moves.
+    fn append_blocking(&self, partition: i32, epoch: i32, write: &Write, done: AppendDone) {
+        loop {
+            match self.try_append(partition, epoch, write) {
+                Err(NotAppended::Hung) => std::thread::sleep(HUNG_RETRY),
+                Err(NotAppended::Failed(error)) => return done(Err(error)),
+                Ok(None) => return done(Ok(())),
+                Ok(Some((log, end))) => return when_committed(&log, end, epoch, done),
+            }
+        }
     }
 
     fn try_append(
@@ -39,11 +73,14 @@ impl ReplicaLog {
         partition: i32,
         epoch: i32,
         write: &Write,
-    ) -> Result<Option<(Arc<storage::Log>, i64)>, AppendError> {
+    ) -> Result<Option<(Arc<storage::Log>, i64)>, NotAppended> {
         let partition = self.led(partition, epoch).ok_or(AppendError::NotLeader)?;
+        if partition.is_hung() {
+            return Err(NotAppended::Hung);
+        }
         let (log, leadership) = partition.leader_log(-1).map_err(|_| AppendError::NotLeader)?;
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
-            return Err(AppendError::NotReplicated);
+            return Err(AppendError::NotReplicated.into());
         }
         let acks = self.acks(&partition);
         let (epoch, now_ms) = (leadership.epoch, self.clock.wall_ms());
@@ -56,8 +93,9 @@ impl ReplicaLog {
             Write::End(end) => partition.end_transaction(log, end, epoch, acks, now_ms),
         };
         let appended = appended.map_err(|error| match error {
-            storage::AppendError::NotLeader { .. } => AppendError::NotLeader,
-            error => AppendError::Storage(error.to_string()),
+            storage::AppendError::NotLeader { .. } => AppendError::NotLeader.into(),
+            storage::AppendError::Unwritable(Unwritable::DirHung { .. }) => NotAppended::Hung,
+            error => AppendError::Storage(error.to_string()).into(),
         })?;
         Ok((acks == RequiredAcks::All).then(|| (log.clone(), appended.last_offset + 1)))
     }
@@ -87,11 +125,15 @@ fn when_committed(log: &Arc<storage::Log>, end: i64, epoch: i32, done: AppendDon
 
 impl CoordinatorLog for ReplicaLog {
     fn append(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
-        match self.try_append(partition, epoch, &write) {
-            Err(error) => done(Err(error)),
-            Ok(None) => done(Ok(())),
-            Ok(Some((log, end))) => when_committed(&log, end, epoch, done),
-        }
+        // The callers include the metadata publisher, the timer task of all shards, and threads that hold a
+        // partition's lock. None of them may block on a hung disk. Each shard has at most one append in flight.
+        let Some(runtime) = &self.runtime else {
+            return self.append_blocking(partition, epoch, &write, done);
+        };
+        let log = self.clone();
+        runtime.spawn_blocking(move || {
+            blocking::allow(|| log.append_blocking(partition, epoch, &write, done));
+        });
     }
 
     fn has_enough_in_sync(&self, partition: i32) -> bool {
@@ -99,7 +141,7 @@ impl CoordinatorLog for ReplicaLog {
         // Without a log there is another error, which an append finds.
         partition.is_none_or(|partition| {
             let min = partition.log().map(|log| log.config().min_insync_replicas);
-            min.is_none_or(|min| partition.has_enough_in_sync(min))
+            !partition.is_hung() && min.is_none_or(|min| partition.has_enough_in_sync(min))
         })
     }
 
@@ -130,6 +172,9 @@ impl CoordinatorLog for ReplicaLog {
         let storage = |error: &dyn std::fmt::Display| ReplayError::Storage(error.to_string());
         let led = self.led(partition, epoch).ok_or(ReplayError::NotLeader)?;
         let log = led.log().ok_or_else(|| ReplayError::Storage("the log is offline".into()))?;
+        if led.is_hung() {
+            return Err(ReplayError::Storage("the log directory is hung".into()));
+        }
         let end = log.log_end_offset();
         let mut offset = log.log_start_offset();
         while offset < end {

@@ -31,6 +31,7 @@ use tokio::time::sleep;
 
 use super::Partition;
 use crate::broker::Broker;
+use crate::watchdog;
 use doubts::Doubts;
 use link::Link;
 
@@ -163,16 +164,19 @@ impl ReplicaFetchers {
     }
 }
 
-/// Begins the work anew until it has come to its end.
+/// Runs `work` to completion. Restarts it if it panics or gets stuck on a hung disk.
 async fn go_on_after_panics<F: Future<Output = ()> + Send + 'static>(
     source: Source,
     work: impl Fn() -> F,
 ) {
-    while let Err(error) = tokio::spawn(work()).await {
-        if !error.is_panic() {
-            return;
+    loop {
+        match watchdog::spawn(work()).await {
+            Ok(None) => tracing::debug!(?source, "Restarting a fetcher that a hung disk blocks"),
+            Err(error) if error.is_panic() => {
+                tracing::error!(?source, "A panic in a fetcher, which begins anew: {error}");
+            }
+            Ok(Some(())) | Err(_) => return,
         }
-        tracing::error!(?source, "A panic in a fetcher, which begins anew: {error}");
         sleep(RETRY).await;
     }
 }

@@ -92,7 +92,8 @@ impl Partition {
         }
         let state = match self.log() {
             None if all_dirs_online => LogState::Absent,
-            Some(log) if log.failure().is_none() => {
+            // A hung log may have deferred its role change, and may still complete an append.
+            Some(log) if log.failure().is_none() && !self.is_hung() => {
                 let end_offset = log.log_end_offset();
                 let last_epoch = log.epoch_for_offset(end_offset - 1).unwrap_or(-1);
                 let high_watermark = log.high_watermark();

@@ -10,9 +10,9 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use controller::image::topics::PartitionRegistration;
-use parking_lot::Mutex;
 use protocol_codec::Uuid;
 use protocol_codec::records::ValidatedBatch;
+use storage::fs::watch::IoMutex;
 use storage::{
     AbortedTxn, AppendError, Appended, CommittedRead, EndTransaction, Log, LogConfig, ReadError,
     RequiredAcks, Slices, TopicPartition, Verification,
@@ -25,6 +25,9 @@ use super::waiters::Waiters;
 use crate::broker::{BrokerEpoch, Clock};
 use crate::config::Durability;
 use crate::metrics::TopicCounters;
+
+/// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
+const HUNG_CALLS_MAX: usize = 64;
 
 /// What all replicas of this broker share.
 #[derive(Debug)]
@@ -67,7 +70,7 @@ pub struct Partition {
     /// Replicas and in-sync replicas, as far as admission needs them.
     replication: ArcSwap<Replication>,
     /// While this broker leads and there are other replicas. Taken before any lock of the log.
-    followers: Mutex<Option<LeaderState>>,
+    followers: IoMutex<Option<LeaderState>>,
     /// Up to where the leader that this broker follows said that records are committed.
     leader_high_watermark: AtomicI64,
     waiters: Waiters,
@@ -186,7 +189,7 @@ impl Partition {
             log,
             leadership: AtomicU64::new(leadership.pack()),
             replication: ArcSwap::from_pointee(replication),
-            followers: Mutex::new(None),
+            followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
             waiters: Waiters::default(),
             counters,
@@ -229,6 +232,18 @@ impl Partition {
     /// The log directory is offline or missing.
     pub fn is_offline(&self) -> bool {
         self.log.as_ref().is_none_or(|log| log.dir().is_offline())
+    }
+
+    /// Returns whether the disk of this replica's log directory does not respond.
+    pub fn is_hung(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.dir().is_hung())
+    }
+
+    /// Returns whether clients must be redirected because the log directory is hung. The only in-sync replica keeps
+    /// serving the reads that it can, because the page cache may still have the data.
+    fn must_redirect(&self, log: &Log) -> bool {
+        log.dir().is_hung()
+            && (self.has_heirs() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
     }
 
     pub fn is_leader(&self) -> bool {
@@ -300,7 +315,7 @@ impl Partition {
         current_leader_epoch: i32,
     ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        if leadership.leader != self.shared.node_id {
+        if leadership.leader != self.shared.node_id || log.is_some_and(|log| log.is_blocked()) {
             return Err(self.not_leader(leadership));
         }
         Ok((log.ok_or(NotUsable::Offline)?, leadership))
@@ -346,6 +361,9 @@ impl Partition {
         }
         if current_leader_epoch > leadership.epoch {
             return Err(NotUsable::UnknownEpoch(leadership));
+        }
+        if self.log.as_ref().is_some_and(|log| self.must_redirect(log)) {
+            return Err(NotUsable::NotLeader(leadership));
         }
         Ok((self.log.as_ref(), leadership))
     }

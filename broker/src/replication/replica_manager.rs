@@ -498,7 +498,8 @@ impl ReplicaManager {
         placement: Placement,
         config: &LogConfig,
     ) -> Result<Arc<Log>, CreateLogError> {
-        let create = || self.logs.get_or_create(partition, topic_id, config.clone(), placement);
+        let create =
+            || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
         let created = match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The topic was deleted and created again while this broker was down.
@@ -520,9 +521,7 @@ impl ReplicaManager {
     }
 
     fn delete_log(&self, partition: &TopicPartition, now_ms: i64) {
-        if let Err(error) = self.logs.delete(partition, now_ms) {
-            tracing::error!(%partition, %error, "A log that nobody needs any more stays");
-        }
+        self.logs.delete_unless_hung(partition, now_ms);
     }
 }
 

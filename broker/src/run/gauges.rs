@@ -51,6 +51,7 @@ impl Gauges for BrokerGauges {
         }
         let dirs = broker.log_manager().describe_dirs();
         sums.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
+        sums.hung_log_directories = dirs.iter().filter(|dir| dir.is_hung).count();
         sums.damaged_files = broker.log_manager().damaged_files();
         sums.collect(out);
         kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
@@ -117,7 +118,9 @@ fn collect_partition(
         sums.reassigning += usize::from(moves.iter().any(|replicas| !replicas.is_empty()));
     }
     sums.max_lag = sums.max_lag.max(partition.lag().unwrap_or(0));
-    sums.producer_ids += log.active_producers().len();
+    if !log.is_blocked() {
+        sums.producer_ids += log.active_producers().len();
+    }
     let gauges = PartitionGauges {
         topic: &topic.name,
         partition: partition.topic_partition().partition,
@@ -142,7 +145,7 @@ const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 /// holds back all who read what is committed (`barnabas txn open`).
 fn is_late(broker: &Broker, partition: &Partition) -> bool {
     let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
-    if log.last_stable_offset() == Partition::high_watermark(log) {
+    if log.is_blocked() || log.last_stable_offset() == Partition::high_watermark(log) {
         return false;
     }
     let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);

@@ -10,7 +10,7 @@ use controller::command::{Command, Outcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 use protocol_codec::{ErrorCode, Uuid};
 use storage::LogManager;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,6 +40,8 @@ pub(super) struct Membership {
     pub(super) registration: RegisterBroker,
     pub(super) epoch: BrokerEpoch,
     pub(super) logs: Arc<LogManager>,
+    /// Triggers a heartbeat before the interval has elapsed.
+    pub(super) beat_now: Arc<Notify>,
     /// `broker.heartbeat.interval.ms`.
     pub(super) heartbeat_interval: Duration,
 }
@@ -203,6 +205,7 @@ impl Membership {
             // brokers.
             tokio::select! {
                 () = sleep(pause) => {}
+                () = self.beat_now.notified() => {}
                 () = self.access_changed(&known) => {}
                 // An error: nobody waits for this broker any more.
                 wish = wishes.changed() => if wish.is_err() { return },

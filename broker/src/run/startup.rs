@@ -27,7 +27,7 @@ use self::listeners::Sockets;
 use self::quorum::Quorum;
 use super::follow::Follower;
 use super::lifecycle::{Lifecycle, Membership};
-use super::settings;
+use super::{disk_monitor, settings};
 use crate::auto_topics::AutoTopics;
 use crate::broker::{Broker, BrokerEpoch, Clock, Guards, Parts};
 use crate::client::ToPeers;
@@ -234,6 +234,7 @@ impl Node {
         self.scrubber = Some(Scrubber::start(logs, scrub).map_err(StartError::Thread)?);
 
         let membership = self.membership()?;
+        disk_monitor::start(broker, membership.beat_now.clone()).map_err(StartError::Thread)?;
         // This may wait for an active controller, or for another node to be found dead.
         self.alive(membership.register_first()).await?;
         logs::mark_running(&self.broker.config(), self.epoch.get());
@@ -301,6 +302,7 @@ impl Node {
             registration,
             epoch: self.epoch.clone(),
             logs: self.logs.clone(),
+            beat_now: Arc::default(),
             heartbeat_interval: Duration::from_millis(heartbeat_ms),
         })
     }

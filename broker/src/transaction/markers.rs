@@ -36,6 +36,7 @@ use crate::group::OFFSETS_TOPIC;
 use crate::group::event::Answer;
 use crate::links::{Place, ask_leader};
 use crate::replication::Lookup;
+use crate::watchdog;
 
 /// Before a leader is told again that could not be reached, or could not write: the first pause ...
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -145,7 +146,7 @@ async fn tell_leaders(broker: &Arc<Broker>, end: EndTransaction, places: Vec<Pla
         let broker = broker.clone();
         told.spawn(async move {
             let errors = if leader == broker.node_id() {
-                write(&broker, &end, &destinations).await
+                write_locally(broker, end, destinations.clone()).await
             } else {
                 send(&broker, leader, &end, &destinations).await
             };
@@ -155,6 +156,17 @@ async fn tell_leaders(broker: &Arc<Broker>, end: EndTransaction, places: Vec<Pla
     }
     let left: Vec<Vec<Place>> = told.join_all().await;
     left.into_iter().flatten().collect()
+}
+
+/// Runs [`write`] on its own task, so that the markers can be retried if a hung disk blocks it.
+async fn write_locally(
+    broker: Arc<Broker>,
+    end: EndTransaction,
+    destinations: Vec<Destination>,
+) -> Vec<ErrorCode> {
+    let count = destinations.len();
+    let written = watchdog::spawn(async move { write(&broker, &end, &destinations).await }).await;
+    written.ok().flatten().unwrap_or_else(|| vec![ErrorCode::KafkaStorageError; count])
 }
 
 /// Whether a partition that answers so needs no marker of this transaction any more.
@@ -283,6 +295,10 @@ fn begin_write(
     end: &EndTransaction,
     (topic, index): &Place,
 ) -> Result<Writing, ErrorCode> {
+    if watchdog::is_abandoned() {
+        // The disk blocked an earlier marker, and the coordinator has retried all of them since.
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
     let topics = broker.replicas().topics();
     let Lookup::Here(partition) = topics.partition(topic, *index) else {
         return Err(ErrorCode::UnknownTopicOrPartition);

@@ -1,5 +1,5 @@
 //! BrokerHeartbeat: a broker that lives is unfenced once it has caught up; one that wants to stop
-//! hands over first what it leads; a log directory that failed or is full loses its leaders.
+//! hands over first what it leads; a log directory that failed, is full or hangs loses its leaders.
 
 use protocol_codec::Uuid;
 

@@ -4,13 +4,14 @@
 //! until space is back, reads go on. Any other failed write and any failed fsync is final: what is
 //! on the disk is no longer known, so the directory stays offline until the process is restarted,
 //! and no fsync is ever tried again (the kernel may have dropped the dirty pages already and would
-//! report success).
+//! report success). A hung disk is temporary, like a full one; see [`IoWatch`].
 //!
 //! And what its checkpoint files say, since a log that is cut has to change that first.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -19,6 +20,7 @@ use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::sealed_sums::SealedFiles;
 use crate::fs::Fs;
+use crate::fs::watch::IoWatch;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -28,6 +30,7 @@ pub struct LogDir {
     path: PathBuf,
     offline: AtomicBool,
     full: AtomicBool,
+    io: Arc<IoWatch>,
     /// Bytes appended here since the logs were last brought to their recovery points.
     appended: AtomicU64,
     truncations_below_high_watermark: AtomicU64,
@@ -44,6 +47,7 @@ impl LogDir {
             path: path.into(),
             offline: AtomicBool::new(false),
             full: AtomicBool::new(false),
+            io: Arc::default(),
             appended: AtomicU64::new(0),
             truncations_below_high_watermark: AtomicU64::new(0),
             reason: Mutex::new(None),
@@ -135,6 +139,21 @@ impl LogDir {
     /// True after a write has met a full disk, until [`LogDir::set_full`] takes it back.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
+    }
+
+    /// Returns the tracker of this directory's I/O calls.
+    pub fn io(&self) -> &Arc<IoWatch> {
+        &self.io
+    }
+
+    /// Returns whether I/O calls in this directory have stopped completing. Appends are refused meanwhile.
+    pub fn is_hung(&self) -> bool {
+        self.io.is_hung()
+    }
+
+    /// Returns whether the directory is full or hung, and so temporarily refuses appends.
+    pub fn refuses_appends(&self) -> bool {
+        self.is_full() || self.is_hung()
     }
 
     /// Why the directory is offline.

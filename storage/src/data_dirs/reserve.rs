@@ -5,12 +5,15 @@
 //! removed when a write has met the full disk. Clients get none of it: they may write again when it
 //! is held again.
 
-use std::io;
+use std::io::{self, IoSlice};
 
 use crate::data_dirs::log_dir::LogDir;
-use crate::fs::{Fs, remove_if_there};
+use crate::fs::{Fs, OpenMode, remove_if_there};
 
 const RESERVE_FILE: &str = "barnabas-reserve";
+
+/// Exists only during a probe of a directory that has no reserve.
+const PROBE_FILE: &str = "barnabas-probe";
 
 /// Some ten thousand commits of a group.
 const RESERVE_BYTES: u64 = 4 << 20;
@@ -22,6 +25,23 @@ const NEEDED_BYTES: u64 = 2 * RESERVE_BYTES;
 pub(crate) fn give_up(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
         tracing::warn!(dir = %dir.path().display(), "The reserve for a full disk is in use");
+    }
+}
+
+/// Writes and fsyncs one byte, to test whether the disk responds. It overwrites the reserve if there is one, because
+/// a new file would also wait for the file system's journal, which a busy disk can delay for seconds.
+pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
+    let write = |name, mode| {
+        let file = fs.open(&dir.path().join(name), mode)?;
+        file.write_at(&[IoSlice::new(&[0])], 0)?;
+        file.sync_data()
+    };
+    match write(RESERVE_FILE, OpenMode::ReadWrite) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let written = write(PROBE_FILE, OpenMode::Create);
+            remove_if_there(fs, &dir.path().join(PROBE_FILE)).and(written)
+        }
+        written => written,
     }
 }
 

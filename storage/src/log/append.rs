@@ -180,7 +180,7 @@ impl Log {
             return Err(AppendError::Marker("a control batch comes as a marker only".to_owned()));
         }
 
-        let mut writer = self.lock_to_write()?;
+        let mut writer = self.lock_to_append()?;
         if !writer.role.takes(origin.appends, leader_epoch) {
             let log = self.topic_partition.to_string();
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
@@ -261,7 +261,7 @@ impl Log {
     /// Refuses while the disk is full; looks whether it still is.
     pub(super) fn check_space(&self) -> Result<(), AppendError> {
         let dir = &self.context.dir;
-        if dir.is_full() {
+        if dir.is_full() && !dir.is_hung() {
             // If this fails, it is still full.
             let _ = reserve::care_for(self.fs(), dir);
         }

@@ -109,7 +109,7 @@ impl Log {
         }
         if let Some((journal, key)) = self.journal() {
             journal.remove(key);
-            self.context.sync_queue.unregister(key);
+            self.context.sync_queue.unregister(key, self);
         }
         self.fail_waiters();
     }

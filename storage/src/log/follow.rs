@@ -73,7 +73,7 @@ impl Log {
         self.check_space()?;
         self.begin_where_leader_does(&incoming, leader_epoch)?;
         let config = self.config.load();
-        let mut writer = self.lock_to_follow(leader_epoch)?;
+        let mut writer = self.check_follows(self.lock_to_append()?, leader_epoch)?;
         let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
         let is_known = |batch: &&Incoming| batch.header.last_offset() < next_offset;
         let known = incoming.iter().take_while(is_known).count();

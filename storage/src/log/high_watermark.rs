@@ -154,9 +154,13 @@ impl Log {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// Tells the log what is committed. Who waits for that is called before this returns.
+    /// Tells the log what is committed. Who waits for that is called before this returns. If the log
+    /// directory is hung, the change is deferred until the directory resumes.
     pub fn set_committed(self: &Arc<Self>, committed: Committed) {
-        let mut writer = self.lock_writer();
+        self.change_or_defer(move |log, writer| log.apply_committed(writer, committed));
+    }
+
+    fn apply_committed(self: &Arc<Self>, mut writer: WriterGuard<'_>, committed: Committed) {
         let committed = match (writer.role, committed) {
             // It may be late, and of an earlier leader's log: what comes from now on is not meant.
             (Role::Leader { .. } | Role::Resigned { .. }, Committed::UpTo(offset)) => {

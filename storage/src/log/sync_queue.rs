@@ -115,8 +115,12 @@ impl SyncQueue {
         }
     }
 
-    pub(super) fn unregister(&self, key: PartitionKey) {
-        self.shared.logs.lock().remove(&key);
+    /// Removes `log`, unless a newer log of the same partition has replaced it during a deferred deletion.
+    pub(super) fn unregister(&self, key: PartitionKey, log: &Arc<Log>) {
+        let mut logs = self.shared.logs.lock();
+        if logs.get(&key).is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(log))) {
+            logs.remove(&key);
+        }
     }
 
     pub(super) fn is(&self, other: &Self) -> bool {

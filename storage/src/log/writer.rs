@@ -62,6 +62,9 @@ pub enum Unwritable {
     /// A write or a sync failed in the log directory.
     #[error("log directory {dir} is offline: {reason}")]
     DirOffline { dir: String, reason: String },
+    /// The disk does not respond. A later attempt may succeed.
+    #[error("log directory {dir} is hung: its disk does not respond")]
+    DirHung { dir: String },
     /// The log itself failed.
     #[error("log {log} has failed: {reason}")]
     LogFailed { log: TopicPartition, reason: String },
@@ -105,10 +108,44 @@ impl Log {
         WriterGuard { log: self, writer: self.writer.lock() }
     }
 
+    /// Acquires the lock. Returns `None` if the directory is hung, or hangs during the wait.
+    fn lock_unless_hung(&self) -> Option<WriterGuard<'_>> {
+        let writer = self.writer.lock_unless_hung(self.dir().io())?;
+        Some(WriterGuard { log: self, writer })
+    }
+
+    /// Runs `change` with the lock held and returns `true`. If the directory is hung, it returns `false` instead, and
+    /// `change` runs before the log accepts its next append.
+    pub(super) fn change_or_defer(
+        self: &Arc<Self>,
+        change: impl Fn(&Arc<Self>, WriterGuard<'_>) + Copy + Send + 'static,
+    ) -> bool {
+        loop {
+            if let Some(writer) = self.lock_unless_hung() {
+                change(self, writer);
+                return true;
+            }
+            let log = Arc::clone(self);
+            if self.dir().io().defer_if_hung(move || change(&log, log.lock_writer())) {
+                return false;
+            }
+        }
+    }
+
+    /// Like [`Log::lock_to_write`], but fails instead of waiting for a hung directory.
+    pub(super) fn lock_to_append(&self) -> Result<WriterGuard<'_>, Unwritable> {
+        self.check_writable()?;
+        let hung = || Unwritable::DirHung { dir: self.dir().path().display().to_string() };
+        self.check_open(self.lock_unless_hung().ok_or_else(hung)?)
+    }
+
     /// The lock, if the log may be written.
     pub(super) fn lock_to_write(&self) -> Result<WriterGuard<'_>, Unwritable> {
         self.check_writable()?;
-        let writer = self.lock_writer();
+        self.check_open(self.lock_writer())
+    }
+
+    fn check_open<'a>(&self, writer: WriterGuard<'a>) -> Result<WriterGuard<'a>, Unwritable> {
         if writer.phase == Phase::Closed {
             return Err(Unwritable::Closed(self.topic_partition.clone()));
         }

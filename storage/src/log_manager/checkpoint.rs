@@ -163,7 +163,16 @@ impl ManagedDir {
     /// Whether a checkpoint that the next start believes speaks of `partition`. A new log of that
     /// name must not be taken for the old one.
     pub(super) fn checkpoints_mention(&self, partition: &TopicPartition) -> bool {
-        let written = self.log_dir().checkpoints().lock();
+        Self::mention(&self.log_dir().checkpoints().lock(), partition)
+    }
+
+    /// Like [`Self::checkpoints_mention`], but returns `true` instead of waiting for a checkpoint write.
+    pub(super) fn checkpoints_may_mention(&self, partition: &TopicPartition) -> bool {
+        let written = self.log_dir().checkpoints().try_lock();
+        written.is_none_or(|written| Self::mention(&written, partition))
+    }
+
+    fn mention(written: &HashMap<&'static str, Offsets>, partition: &TopicPartition) -> bool {
         [
             RECOVERY_POINT_CHECKPOINT,
             LOG_START_CHECKPOINT,

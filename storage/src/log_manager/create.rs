@@ -69,7 +69,39 @@ impl LogManager {
         config: LogConfig,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        self.forget_old_log(partition)?;
+        if !self.is_known(partition) {
+            (0..self.dirs.len()).try_for_each(|place| self.forget_old_log(partition, place))?;
+        }
+        self.get_or_insert(partition, topic_id, config, placement)
+    }
+
+    /// Like [`LogManager::get_or_create`], but does not wait for a hung directory. The checkpoints of such a
+    /// directory are updated before it accepts appends again.
+    pub fn get_or_create_unless_hung(
+        self: &Arc<Self>,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        config: LogConfig,
+        placement: Placement,
+    ) -> Result<Arc<Log>, CreateLogError> {
+        let is_new = !self.is_known(partition);
+        for (place, dir) in self.dirs.iter().enumerate() {
+            if is_new && dir.checkpoints_may_mention(partition) {
+                let (manager, partition) = (Arc::clone(self), partition.clone());
+                let forget = move || manager.forget_old_log(&partition, place);
+                dir.log_dir().io().run_unless_hung(forget).transpose()?;
+            }
+        }
+        self.get_or_insert(partition, topic_id, config, placement)
+    }
+
+    fn get_or_insert(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        config: LogConfig,
+        placement: Placement,
+    ) -> Result<Arc<Log>, CreateLogError> {
         let mut logs = self.logs.write();
         if self.is_closed() {
             return Err(CreateLogError::Closed);
@@ -129,25 +161,21 @@ impl LogManager {
 
     /// Takes an earlier log of this name out of the checkpoints before its name is used again: the
     /// next start would believe its recovery point and its start offset.
-    fn forget_old_log(&self, partition: &TopicPartition) -> Result<(), CreateLogError> {
-        let is_there = {
-            let logs = self.logs.read();
-            logs.by_partition.contains_key(partition) || logs.failed.contains_key(partition)
-        };
-        if is_there {
-            return Ok(());
-        }
-        for (place, dir) in self.dirs.iter().enumerate() {
-            if dir.is_online()
-                && dir.checkpoints_mention(partition)
-                && !self.write_checkpoints(place, dir)
-            {
-                return Err(CreateLogError::NotCheckpointed {
-                    dir: dir.log_dir().path().to_owned(),
-                });
-            }
+    fn forget_old_log(
+        &self,
+        partition: &TopicPartition,
+        place: usize,
+    ) -> Result<(), CreateLogError> {
+        let Some(dir) = self.dirs.get(place).filter(|dir| dir.is_online()) else { return Ok(()) };
+        if dir.checkpoints_mention(partition) && !self.write_checkpoints(place, dir) {
+            return Err(CreateLogError::NotCheckpointed { dir: dir.log_dir().path().to_owned() });
         }
         Ok(())
+    }
+
+    fn is_known(&self, partition: &TopicPartition) -> bool {
+        let logs = self.logs.read();
+        logs.by_partition.contains_key(partition) || logs.failed.contains_key(partition)
     }
 
     /// The place of the directory for a new log.
@@ -166,11 +194,15 @@ impl LogManager {
                     partition: partition.clone(),
                     directory_id,
                 }),
+            // The old folder of this name is still there, and a partition must not be in two directories.
+            Placement::Any if logs.deleting.contains_key(partition) => {
+                logs.deleting.get(partition).copied().ok_or(CreateLogError::AllOffline)
+            }
             Placement::Any => online
                 .map(|(place, dir)| {
                     let count = logs.counts.get(place).copied().unwrap_or(usize::MAX);
-                    // A directory without room comes last.
-                    (dir.log_dir().is_full(), count, place)
+                    // A full or hung directory comes last.
+                    (dir.log_dir().refuses_appends(), count, place)
                 })
                 .min()
                 .map(|(_, _, place)| place)

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use protocol_codec::Uuid;
 use thiserror::Error;
@@ -15,6 +16,7 @@ use super::{LogManager, Logs, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
+use crate::log::Log;
 use crate::random_id::random_uuid;
 
 /// A renamed folder that is to be removed.
@@ -44,30 +46,65 @@ impl LogManager {
     /// Deletes the log of `partition`, also one that could not be opened. Its files go
     /// `file.delete.delay.ms` after `now_ms`. Returns whether there was one.
     pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, DeleteLogError> {
-        self.stop_log(partition);
-        let is_unsynced = self.topic_id(partition).is_none()
-            || self.get(partition).is_some_and(|log| log.is_name_unsynced());
+        let Some(found) = self.find(&self.logs.read(), partition) else { return Ok(false) };
+        self.delete_found(partition, &found, now_ms).map(|()| true)
+    }
+
+    /// Like [`LogManager::delete`], but does not wait for a hung directory. The partition's name is free when this
+    /// returns, and its folder is renamed before the directory accepts appends again.
+    pub fn delete_unless_hung(self: &Arc<Self>, partition: &TopicPartition, now_ms: i64) {
+        let Some(found) = self.find(&self.logs.read(), partition) else { return };
+        let (place, manager, name) = (found.dir, Arc::clone(self), partition.clone());
+        let delete = move || {
+            if let Err(error) = manager.delete_found(&name, &found, now_ms) {
+                tracing::error!(partition = %name, %error, "Cannot delete a log that is no longer needed");
+            }
+        };
+        let Some((place, dir)) = place.and_then(|place| Some((place, self.dirs.get(place)?)))
+        else {
+            return delete();
+        };
+        if dir.log_dir().io().run_unless_hung(delete).is_none() {
+            let mut logs = self.logs.write();
+            if self.take(&mut logs, partition).is_some() {
+                logs.deleting.insert(partition.clone(), place);
+            }
+        }
+    }
+
+    /// Renames the folder without holding the lock of the map, which every log directory needs.
+    fn delete_found(
+        &self,
+        partition: &TopicPartition,
+        found: &Found,
+        now_ms: i64,
+    ) -> Result<(), DeleteLogError> {
+        let mut is_unsynced = !found.has_topic_id;
+        let mut delay_ms = self.config.default_log_config.file_delete_delay_ms;
+        if let Some(log) = &found.log {
+            log.mark_deleted();
+            is_unsynced |= log.is_name_unsynced();
+            delay_ms = log.config().file_delete_delay_ms;
+        }
+        let dir = found.dir.and_then(|place| self.dirs.get(place));
+        let renamed = dir.map(|dir| dir.rename(&found.path, |id| deleted_name(partition, id)));
         let mut logs = self.logs.write();
-        let delay_ms = match logs.by_partition.get(partition) {
-            Some(entry) => entry.log.config().file_delete_delay_ms,
-            None => self.config.default_log_config.file_delete_delay_ms,
-        };
-        let Some(taken) = self.take(&mut logs, partition) else {
-            return Ok(false);
-        };
-        let Some(dir) = taken.dir.and_then(|place| self.dirs.get(place)) else {
-            return Ok(true);
-        };
-        if let Some(path) = dir.rename(&taken.path, |id| deleted_name(partition, id))? {
+        logs.deleting.remove(partition);
+        // After a hang, the name may belong to a new log already.
+        let current = logs.by_partition.get(partition).map(|entry| Arc::as_ptr(&entry.log));
+        if current == found.log.as_ref().map(Arc::as_ptr) {
+            self.take(&mut logs, partition);
+        }
+        drop(logs);
+        if let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) {
             tracing::info!(%partition, path = %path.display(), "Log is deleted, its files will be removed");
             let delay = Delay::new(now_ms, delay_ms);
             dir.removals.lock().push(PendingRemoval { path, delay });
-            drop(logs);
             if is_unsynced {
                 dir.sync_names();
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// The logs that `is_known` does not accept. Nothing is done with them: their topics may have
@@ -114,13 +151,22 @@ impl LogManager {
     }
 
     /// Takes a partition out of the map.
-    fn take(&self, logs: &mut Logs, partition: &TopicPartition) -> Option<Taken> {
-        if let Some(entry) = logs.remove(partition) {
-            return Some(Taken { path: entry.log.path().to_owned(), dir: Some(entry.dir) });
+    fn take(&self, logs: &mut Logs, partition: &TopicPartition) -> Option<Found> {
+        let found = self.find(logs, partition)?;
+        logs.remove(partition);
+        logs.failed.remove(partition);
+        Some(found)
+    }
+
+    fn find(&self, logs: &Logs, partition: &TopicPartition) -> Option<Found> {
+        if let Some(entry) = logs.by_partition.get(partition) {
+            let (path, log) = (entry.log.path().to_owned(), Some(Arc::clone(&entry.log)));
+            let has_topic_id = entry.topic_id.is_some();
+            return Some(Found { path, dir: Some(entry.dir), log, has_topic_id });
         }
-        let failed = logs.failed.remove(partition)?;
-        let dir = self.dirs.iter().position(|dir| failed.path.starts_with(dir.log_dir().path()));
-        Some(Taken { path: failed.path, dir })
+        let path = logs.failed.get(partition)?.path.clone();
+        let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
+        Some(Found { path, dir, log: None, has_topic_id: false })
     }
 
     /// Removes the folders whose time has come.
@@ -149,9 +195,13 @@ impl LogManager {
     }
 }
 
-struct Taken {
+/// A partition's folder.
+struct Found {
     path: PathBuf,
     dir: Option<usize>,
+    /// `None` if the log could not be opened.
+    log: Option<Arc<Log>>,
+    has_topic_id: bool,
 }
 
 impl ManagedDir {

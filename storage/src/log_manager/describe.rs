@@ -1,12 +1,14 @@
 //! What DescribeLogDirs answers, and the watch over the disks' space.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Uuid;
 
 use super::{LogManager, ManagedDir};
 use crate::TopicPartition;
+use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve;
 use crate::fs::DiskSpace;
 
@@ -20,6 +22,8 @@ pub struct LogDirDescription {
     pub directory_id: Option<Uuid>,
     /// Why it is offline; its logs are not listed then.
     pub offline_reason: Option<String>,
+    /// Its disk does not respond.
+    pub is_hung: bool,
     /// Size of its file system in bytes, -1 if unknown.
     pub total_bytes: i64,
     /// What a user without privileges can still write, -1 if unknown.
@@ -63,6 +67,14 @@ impl LogManager {
         described
     }
 
+    /// Writes and fsyncs one byte in `log_dir`, and returns when the disk has responded, even with an error.
+    pub fn probe(&self, log_dir: &Arc<LogDir>) {
+        let dir = self.dirs.iter().find(|dir| Arc::ptr_eq(dir.log_dir(), log_dir));
+        if let Some(Err(error)) = dir.map(|dir| reserve::probe(dir.fs(), log_dir)) {
+            log_dir.judge_write_error(&error, "probe write");
+        }
+    }
+
     /// Warns of disks that run full, and lets directories that were full take appends again.
     pub(super) fn watch_space(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
@@ -75,7 +87,8 @@ impl ManagedDir {
     fn describe(&self) -> LogDirDescription {
         let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
         let offline_reason = self.log_dir().offline_reason();
-        let space = if offline_reason.is_none() {
+        let is_hung = self.log_dir().is_hung();
+        let space = if offline_reason.is_none() && !is_hung {
             self.fs().space(self.log_dir().path()).ok()
         } else {
             None
@@ -84,6 +97,7 @@ impl ManagedDir {
             path: self.log_dir().path().to_owned(),
             directory_id: self.directory_id,
             offline_reason,
+            is_hung,
             total_bytes: space.map_or(-1, |space| bytes(space.total)),
             usable_bytes: space.map_or(-1, |space| bytes(space.usable)),
             logs: Vec::new(),

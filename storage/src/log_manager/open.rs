@@ -17,7 +17,7 @@ use super::tick::TickSchedule;
 use super::{Entry, LogManager, LogManagerConfig, Logs, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::{DataDir, DataDirs};
-use crate::fs::Fs;
+use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, Started};
 use crate::log::LogContext;
 use crate::log::flush_timer::FlushTimer;
@@ -112,6 +112,7 @@ impl ManagedDir {
         open_files: &OpenFiles,
         flush_timer: &FlushTimer,
     ) -> io::Result<Self> {
+        let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
         let mut started = Started::default();
         if !dir.log_dir.is_offline() {
             let capacity = config.journal_bytes_max;

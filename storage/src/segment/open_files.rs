@@ -37,6 +37,7 @@ use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
 use crate::fs::File;
+use crate::fs::watch::IoWatch;
 use clock::Clock;
 
 /// The hand looks at no more files than this to make room for one.
@@ -367,5 +368,9 @@ impl File for OpenFile {
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.as_fd()
+    }
+
+    fn watch(&self) -> Option<&IoWatch> {
+        self.file.watch()
     }
 }

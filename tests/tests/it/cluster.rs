@@ -9,6 +9,7 @@ mod fetching;
 mod full_disk;
 mod group;
 mod handover;
+mod hung_disk;
 mod latest;
 mod losses;
 mod moved;

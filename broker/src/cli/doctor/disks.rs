@@ -27,7 +27,14 @@ pub(super) fn judge(disks: &BTreeMap<i32, Vec<Disk>>) -> Vec<Finding> {
 }
 
 fn one(broker: i32, disk: &Disk) -> Option<Finding> {
-    let Disk { directory: path, total_bytes, usable_bytes, is_offline } = disk;
+    let Disk { directory: path, total_bytes, usable_bytes, is_offline, is_hung } = disk;
+    if *is_hung {
+        let message = format!(
+            "log directory {path} on broker {broker} is hung: its disk does not respond. Check the disk and the kernel \
+             log; the directory returns to service when the disk responds"
+        );
+        return Some(Finding::problem(Check::Disks, message));
+    }
     if *is_offline {
         let message = format!(
             "broker {broker} has given up {path} after an error; its log says which: mend the disk, and start it again"
@@ -95,6 +102,7 @@ mod tests {
             total_bytes: Some(100 << 30),
             usable_bytes,
             is_offline,
+            is_hung: false,
         };
         let said = |disk| one(1, &disk).map(|found| found.message).unwrap_or_default();
         assert_eq!(said(disk(Some(5 << 30), false)), "");

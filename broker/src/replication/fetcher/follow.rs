@@ -11,7 +11,6 @@ use storage::{Committed, Log};
 
 use super::RETRY;
 use super::session::Position;
-use crate::blocking;
 use crate::replication::Partition;
 use crate::replication::follower::{LeaderSays, OwnLog, Step, Wait, next_step};
 
@@ -90,9 +89,12 @@ impl Partition {
             partition = %self.topic_partition(), epoch, end = log.log_end_offset(),
             "Beginning anew at offset {offset}: the leader has nothing that continues this log"
         );
-        match blocking::allow(|| log.truncate_fully_and_start_at(offset, epoch)) {
-            Ok(()) => Followup::GoOn,
-            Err(error) => {
+        let emptied = Arc::clone(log);
+        let empty = move || emptied.truncate_fully_and_start_at(offset, epoch);
+        match log.dir().io().run_unless_hung(empty) {
+            Some(Ok(())) => Followup::GoOn,
+            None => Followup::Pause(REST),
+            Some(Err(error)) => {
                 tracing::error!(partition = %self.topic_partition(), "Cannot be emptied: {error}");
                 Followup::Pause(REST)
             }

@@ -3,7 +3,7 @@
 //! A fetch names only what has changed since the last one; the leader answers as soon as one of the
 //! partitions has more.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use crate::broker::Broker;
 use crate::client::{Address, Client, ClientConfig};
 use crate::config::ReplicationConfig;
 use crate::replication::Partition;
+use crate::watchdog::{self, Task};
 
 /// The version in which brokers of one release fetch from each other.
 const FETCH_VERSION: i16 = 17;
@@ -212,7 +213,7 @@ impl Link {
         let mut next: Option<Duration> = None;
         for (key, followed) in &mut self.followed {
             // Whoever fetches is waited for. What could not be written had better not be asked for.
-            if followed.partition.log().is_some_and(|log| log.dir().is_full()) {
+            if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
                 followed.paused_until = Some(now + REST);
                 self.session.touch(*key);
             }
@@ -240,6 +241,10 @@ impl Link {
             let mut cuts = Cuts::default();
             for topic in response.responses {
                 for data in topic.partitions {
+                    if watchdog::is_abandoned() {
+                        // A new fetcher has taken over, so the rest of this response is stale.
+                        return;
+                    }
                     let key = (topic.topic_id, data.partition_index);
                     let what = format_args!("following partition {} of {}", key.1, key.0);
                     if attempt(what, || self.take_partition(key, &data, &mut cuts)).is_none() {
@@ -262,6 +267,9 @@ impl Link {
             self.followed.remove(&key);
             self.session.touch(key);
             return;
+        }
+        if partition.is_hung() {
+            return self.pause(key, REST);
         }
         if leadership.epoch != followed.asked_in {
             // Another may have led in between, and this log have another end than was said.
@@ -293,24 +301,30 @@ impl Link {
 
     /// Cuts what has diverged, of all partitions at once: after a change of leader there may be
     /// thousands.
-    fn truncate(&mut self, Cuts { keys, truncations }: Cuts) {
-        if truncations.is_empty() {
-            return;
-        }
-        let logs = self.broker.replicas().logs();
-        let done = attempt("cutting logs", || blocking::allow(|| logs.truncate_many(truncations)));
-        let mut failed: Vec<Key> = Vec::new();
-        match done {
-            None => failed.extend(keys.values()),
-            Some(done) => {
-                for (log, result) in done {
-                    let Err(error) = result else { continue };
-                    tracing::error!(partition = %log.topic_partition(), "Cannot be cut: {error}");
-                    failed.extend(keys.get(log.topic_partition()));
+    fn truncate(&mut self, Cuts { keys, mut truncations }: Cuts) {
+        while let Some(dir) = truncations.first().map(|first| first.log.dir().clone()) {
+            let is_here = |one: &mut Truncation| Arc::ptr_eq(one.log.dir(), &dir);
+            let here: Vec<_> = truncations.extract_if(.., is_here).collect();
+            let mut failed: HashSet<_> =
+                here.iter().map(|one| one.log.topic_partition().clone()).collect();
+            let (logs, task) = (self.broker.replicas().logs().clone(), Task::current());
+            // The directory's jobs run in order, so a truncation of this fetcher's successor cannot overtake this one.
+            let done = dir.io().run_unless_hung(move || {
+                let is_stale = task.is_some_and(|task| task.is_abandoned());
+                if is_stale { Vec::new() } else { logs.truncate_many(here) }
+            });
+            for (log, result) in done.into_iter().flatten() {
+                match result {
+                    Ok(_) => {
+                        failed.remove(log.topic_partition());
+                    }
+                    Err(error) => {
+                        tracing::error!(partition = %log.topic_partition(), "Cannot be cut: {error}");
+                    }
                 }
             }
+            failed.iter().filter_map(|one| keys.get(one)).for_each(|key| self.pause(*key, REST));
         }
-        failed.into_iter().for_each(|key| self.pause(key, REST));
     }
 
     fn pause(&mut self, key: Key, time: Duration) {

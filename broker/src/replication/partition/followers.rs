@@ -95,7 +95,7 @@ impl Partition {
     /// Tells the log what is committed, and has the controller asked if the ISR should change. To be
     /// called when anything may have changed, and from time to time.
     pub fn look_at_followers(self: &Arc<Self>) {
-        let Some(log) = &self.log else { return };
+        let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return };
         let mut followers = self.followers.lock();
         let Some(state) = &mut *followers else { return };
         let now_ms = self.shared.clock.monotonic_ms();
@@ -116,6 +116,10 @@ impl Partition {
             if log.durable_end() >= target {
                 state.flushed();
             }
+        }
+        if self.is_hung() {
+            // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
+            return;
         }
         // Read anew: until it was told to wait, the high watermark may have passed a newcomer.
         let Some(proposal) = state.propose(offsets(log), now_ms) else { return };

@@ -1,0 +1,100 @@
+//! Work on a log directory that its caller must not wait for while the directory is hung.
+//!
+//! Jobs run in order on one helper thread, which exists only while there are jobs.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+
+use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
+use crate::isolate::attempt;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// The queue is bounded by the metadata changes that occur during one hang.
+#[derive(Default)]
+pub(super) struct Jobs {
+    queue: VecDeque<Job>,
+    is_running: bool,
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Jobs({})", self.queue.len())
+    }
+}
+
+impl IoWatch {
+    /// Runs `work` on a helper thread and waits for its result. Returns `None` if `work` panics, or as soon as the
+    /// directory is hung. In the second case `work` still runs, before the directory resumes.
+    /// Without a monitor, `work` runs on the current thread.
+    pub fn run_unless_hung<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.monitor.get().is_none() {
+            return attempt("a job of a log directory", work);
+        }
+        let (sender, result) = channel();
+        // The caller no longer listens if the directory has hung.
+        let job = Box::new(move || drop(sender.send(work())));
+        self.push(job, false);
+        run_blocking(Latency::Long, || {
+            while !self.is_hung() {
+                match result.recv_timeout(HUNG_CHECK_INTERVAL) {
+                    Err(RecvTimeoutError::Timeout) => {}
+                    finished => return finished.ok(),
+                }
+            }
+            None
+        })
+    }
+
+    /// Queues `work` to run before the directory resumes. Returns `false`, and drops `work`, if the directory is not
+    /// hung.
+    pub fn defer_if_hung(self: &Arc<Self>, work: impl FnOnce() + Send + 'static) -> bool {
+        self.push(Box::new(work), true)
+    }
+
+    /// Clears the hung mark, unless jobs have yet to finish. Returns whether the mark is cleared.
+    pub fn try_resume(&self) -> bool {
+        let jobs = self.jobs.lock();
+        if !jobs.is_running {
+            self.is_hung.store(false, Ordering::Release);
+        }
+        !jobs.is_running
+    }
+
+    fn push(self: &Arc<Self>, job: Job, only_if_hung: bool) -> bool {
+        let mut jobs = self.jobs.lock();
+        if only_if_hung && !self.is_hung() {
+            return false;
+        }
+        jobs.queue.push_back(job);
+        if std::mem::replace(&mut jobs.is_running, true) {
+            return true;
+        }
+        drop(jobs);
+        let watch = Arc::clone(self);
+        let helper = std::thread::Builder::new().name("log-dir-jobs".to_owned());
+        if let Err(error) = helper.spawn(move || watch.run_jobs()) {
+            tracing::warn!(%error, "Cannot start a thread for disk I/O, so the caller performs it");
+            self.run_jobs();
+        }
+        true
+    }
+
+    fn run_jobs(&self) {
+        loop {
+            let mut jobs = self.jobs.lock();
+            let Some(job) = jobs.queue.pop_front() else {
+                jobs.is_running = false;
+                return;
+            };
+            drop(jobs);
+            attempt("a job of a log directory", job);
+        }
+    }
+}

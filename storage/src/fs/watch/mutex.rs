@@ -1,0 +1,49 @@
+//! A mutex whose holder may be blocked on a disk.
+
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
+
+/// A longer wait means that the holder is probably blocked, because a write to the page cache takes microseconds.
+const SHORT_WAIT: Duration = Duration::from_millis(2);
+
+/// A mutex that is held across disk I/O, or while waiting for another such mutex. A long wait for it goes through
+/// the thread's [`BlockingHook`](super::BlockingHook).
+#[derive(Debug, Default)]
+pub struct IoMutex<T>(Mutex<T>);
+
+impl<T> IoMutex<T> {
+    pub fn new(value: T) -> Self {
+        Self(Mutex::new(value))
+    }
+
+    /// Acquires the mutex, however long that takes.
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        let guard = self.0.try_lock_for(SHORT_WAIT);
+        guard.unwrap_or_else(|| run_blocking(Latency::Long, || self.0.lock()))
+    }
+
+    /// Acquires the mutex if it is free.
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        self.0.try_lock()
+    }
+
+    /// Acquires the mutex. Returns `None` if the directory is hung, or hangs during the wait.
+    pub fn lock_unless_hung(&self, watch: &IoWatch) -> Option<MutexGuard<'_, T>> {
+        let wait = || loop {
+            if watch.is_hung() {
+                return None;
+            }
+            if let Some(guard) = self.0.try_lock_for(HUNG_CHECK_INTERVAL) {
+                return Some(guard);
+            }
+        };
+        if watch.is_hung() {
+            return None;
+        }
+        let guard = self.0.try_lock_for(SHORT_WAIT).or_else(|| run_blocking(Latency::Long, wait));
+        guard.filter(|_| !watch.is_hung())
+    }
+}

@@ -1,0 +1,72 @@
+//! Tests of call tracking, deferred jobs and the mutex.
+
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::thread;
+
+use super::*;
+
+#[test]
+fn only_a_call_that_outlasts_a_sample_interval_counts_as_stalled() {
+    let watch = IoWatch::default();
+    for _ in 0..5 {
+        assert!(!watch.call(Latency::Short, || watch.sample()), "each call is a new one");
+    }
+    watch.call(Latency::Short, || {
+        assert!(!watch.sample());
+        for _ in 0..5 {
+            watch.call(Latency::Short, || {});
+            assert!(watch.sample(), "other calls that complete do not hide it");
+        }
+    });
+    assert!(!watch.sample());
+}
+
+#[test]
+fn the_monitor_parks_only_while_no_call_is_in_flight() {
+    let watch = Arc::new(IoWatch::default());
+    watch.attach_monitor();
+    assert!(!watch.call(Latency::Short, || watch.unpark_on_next_call()));
+    assert!(watch.unpark_on_next_call());
+    let caller = Arc::clone(&watch);
+    thread::spawn(move || caller.call(Latency::Short, || {}));
+    thread::park();
+}
+
+#[test]
+fn waiters_give_up_on_a_hung_directory_and_their_jobs_run_before_it_resumes() {
+    let watch = Arc::new(IoWatch::default());
+    watch.attach_monitor();
+    assert_eq!(watch.run_unless_hung(|| 7), Some(7));
+    assert!(!watch.defer_if_hung(|| unreachable!("the directory is not hung")));
+
+    let (thaw, frozen) = channel::<()>();
+    let (done, order) = channel();
+    let (monitor, first) = (Arc::clone(&watch), done.clone());
+    let stuck = move || {
+        monitor.mark_hung();
+        frozen.recv().unwrap();
+        first.send(1).unwrap();
+    };
+    assert_eq!(watch.run_unless_hung(stuck), None);
+    assert!(watch.defer_if_hung(move || done.send(2).unwrap()));
+    assert!(!watch.try_resume() && watch.is_hung());
+
+    thaw.send(()).unwrap();
+    while !watch.try_resume() {
+        thread::yield_now();
+    }
+    assert_eq!(order.try_iter().collect::<Vec<_>>(), [1, 2]);
+    assert!(!watch.is_hung());
+}
+
+#[test]
+fn a_wait_for_the_mutex_ends_when_the_directory_hangs() {
+    let (watch, mutex) = (IoWatch::default(), IoMutex::new(()));
+    let _held = mutex.lock_unless_hung(&watch).unwrap();
+    thread::scope(|scope| {
+        let waiter = scope.spawn(|| mutex.lock_unless_hung(&watch).is_none());
+        watch.mark_hung();
+        assert!(waiter.join().unwrap());
+    });
+}

@@ -1,0 +1,125 @@
+//! A file system that reports every call to the [`IoWatch`] of a log directory.
+
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::watch::IoWatch;
+use super::watch::Latency::{Long, Short};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+
+#[derive(Debug)]
+pub(crate) struct WatchedFs {
+    inner: Arc<dyn Fs>,
+    watch: Arc<IoWatch>,
+}
+
+#[derive(Debug)]
+struct WatchedFile {
+    inner: Arc<dyn File>,
+    watch: Arc<IoWatch>,
+}
+
+impl WatchedFs {
+    pub(crate) fn wrap(inner: &Arc<dyn Fs>, watch: &Arc<IoWatch>) -> Arc<dyn Fs> {
+        Arc::new(Self { inner: Arc::clone(inner), watch: Arc::clone(watch) })
+    }
+}
+
+impl Fs for WatchedFs {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let inner = self.watch.call(Short, || self.inner.open(path, mode))?;
+        Ok(Arc::new(WatchedFile { inner, watch: Arc::clone(&self.watch) }))
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Short, || self.inner.create_dir_all(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.watch.call(Short, || self.inner.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Short, || self.inner.remove_file(path))
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.remove_dir_all(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.watch.call(Short, || self.inner.list(path))
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.watch.call(Short, || self.inner.exists(path))
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        self.watch.call(Short, || self.inner.metadata(path))
+    }
+
+    fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
+        self.watch.call(Short, || self.inner.set_modified(path, modified_ms))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.sync_dir(path))
+    }
+
+    fn sync_ahead(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.sync_ahead(path))
+    }
+
+    fn can_sync_all(&self) -> bool {
+        self.inner.can_sync_all()
+    }
+
+    fn sync_all(&self, path: &Path) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.sync_all(path))
+    }
+
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
+        self.watch.call(Short, || self.inner.space(path))
+    }
+
+    fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.reserve(path, bytes))
+    }
+}
+
+impl File for WatchedFile {
+    fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        self.watch.call(Short, || self.inner.write_at(parts, position))
+    }
+
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.watch.call(Short, || self.inner.read_at(buf, position))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.sync_data())
+    }
+
+    fn write_out_soon(&self, position: u64, bytes: u64) {
+        self.watch.call(Short, || self.inner.write_out_soon(position, bytes));
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.watch.call(Short, || self.inner.set_len(len))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.watch.call(Short, || self.inner.len())
+    }
+
+    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.inner.as_fd()
+    }
+
+    fn watch(&self) -> Option<&IoWatch> {
+        Some(&self.watch)
+    }
+}
