@@ -34,6 +34,7 @@ pub mod process;
 pub mod proxy;
 pub mod secured;
 pub mod share_member;
+pub mod stalls;
 pub mod tool;
 pub mod topics;
 pub mod transactions;

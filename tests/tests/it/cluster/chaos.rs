@@ -1,29 +1,43 @@
-//! Random faults, one after the other, and a check of everything that all clients were told.
+//! Injects random, overlapping faults into three real nodes, and checks every response that the clients received.
 //!
-//! `BARNABAS_SEED` repeats the faults of another run; `BARNABAS_LONG` makes it a quarter of an hour.
+//! Each round injects faults into one, two or three nodes, heals them in random order, and waits until the cluster
+//! is whole. A round stays within the README's guarantee: at most one machine loses power or its disk. The test also
+//! prints how long clients with default timeouts stalled in each round.
+//!
+//! `BARNABAS_SEED` repeats the faults of another run, and `BARNABAS_LONG` extends the run to 15 minutes.
+
+mod faults;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
 
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
+use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::history::clients::Clients;
 use tests::network::Network;
 use tests::numbers::Numbers;
+use tests::stalls::DefaultClients;
 use tests::topics::create_topic;
+
+use self::faults::{Fault, Machines};
 
 const TOPIC: &str = "chaos";
 const COPY: &str = "chaos-copy";
+const STALLS: &str = "chaos-stalls";
 const PARTITIONS: usize = 3;
 
-/// Acknowledged records of every partition that show that the cluster goes on.
+/// The number of acknowledged records per partition that counts as progress.
 const PROGRESS: u64 = 100;
 
-/// In seconds.
-const A_DAY: i64 = 24 * 60 * 60;
+/// Enough for the long form. The images are sparse.
+const DISK_MEBIBYTES: u64 = 4096;
 
-/// Silence is noticed sooner than by default, so that more faults fit into a run.
+/// The longest pause between two steps of a round. Without a majority there is no event to wait for.
+const PAUSE_MAX_MS: u64 = 1_500;
+
+/// The brokers detect silence sooner than by default, so that more faults fit into a run.
 const QUICK: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
@@ -31,93 +45,8 @@ const QUICK: &[(&str, &str)] = &[
     ("transaction.state.log.replication.factor", "3"),
 ];
 
-#[derive(Clone, Copy, Debug)]
-enum Fault {
-    Kill,
-    /// Killed, and started again before anybody could miss it.
-    Blink,
-    /// Silent until it is missed: then it wakes up as a leader of yesterday.
-    Freeze,
-    Restart,
-    /// The node returns without its disk.
-    Wipe,
-    KillAll,
-    /// Its clock is a day ahead for a while.
-    Clock,
-    /// Its cable is pulled until it is missed.
-    CutOff,
-    /// What it sends to one of the others is lost until the third sees that something is wrong.
-    Silence,
-    /// What it sends crawls.
-    SlowDown,
-}
-
-/// The last ones need a network.
-const FAULTS: [Fault; 10] = [
-    Fault::Kill,
-    Fault::Blink,
-    Fault::Freeze,
-    Fault::Restart,
-    Fault::Wipe,
-    Fault::KillAll,
-    Fault::Clock,
-    Fault::CutOff,
-    Fault::Silence,
-    Fault::SlowDown,
-];
-const FAULTS_OF_LINKS: usize = 3;
-
-/// Does it to a node, shows that the others go on, and gives the node back.
-fn commit(fault: Fault, id: i32, cluster: &mut Cluster, clients: &Clients) {
-    match fault {
-        Fault::Kill => {
-            cluster.kill(id);
-            clients.wait_for_progress(PROGRESS);
-        }
-        Fault::Blink => cluster.kill(id),
-        Fault::Freeze => {
-            // Clients wait longer for an answer under way than a test can wait for them.
-            cluster.freeze(id);
-            cluster.wait_until_missed(id);
-            cluster.thaw(id);
-        }
-        Fault::Restart => {
-            cluster.stop(id);
-            clients.wait_for_progress(PROGRESS);
-        }
-        Fault::Wipe => {
-            cluster.kill(id);
-            cluster.wipe(id);
-            clients.wait_for_progress(PROGRESS);
-        }
-        Fault::KillAll => NODES.into_iter().for_each(|id| cluster.kill(id)),
-        Fault::Clock => {
-            cluster.clock_of(id).set(A_DAY);
-            clients.wait_for_progress(PROGRESS);
-            cluster.clock_of(id).set(0);
-        }
-        Fault::CutOff => {
-            cluster.network().cut_off(id);
-            cluster.wait_until_missed(id);
-            cluster.network().mend(id);
-        }
-        Fault::Silence => {
-            // Two followers have nothing to say to each other.
-            let leader = cluster.leader(TOPIC, 0, -1);
-            let deaf = if id == leader { id % 3 + 1 } else { leader };
-            let witness = NODES.into_iter().find(|other| ![id, deaf].contains(other));
-            cluster.network().silence(id, deaf);
-            cluster.wait_until_harmed(witness.expect("the third"));
-            cluster.network().mend(id);
-        }
-        Fault::SlowDown => {
-            cluster.network().slow_down(id);
-            clients.wait_for_progress(PROGRESS);
-            cluster.network().mend(id);
-        }
-    }
-    cluster.start_all();
-}
+/// The faults of one round, each with its node, in the order of injection.
+type Round = Vec<(Fault, i32)>;
 
 #[test]
 fn no_client_is_told_what_is_not_true() {
@@ -125,25 +54,40 @@ fn no_client_is_told_what_is_not_true() {
     let seed = chosen.unwrap_or_else(|| RandomState::new().build_hasher().finish() >> 32);
     println!("BARNABAS_SEED={seed}");
     let mut numbers = Numbers::new(seed);
+    let disks: Option<Vec<_>> = NODES.iter().map(|_| LoopDisk::new(DISK_MEBIBYTES)).collect();
     let network = Network::enter(NODES.len());
-    let faults = FAULTS.len() - if network.is_some() { 0 } else { FAULTS_OF_LINKS };
-    let mut cluster = Cluster::on(network, QUICK);
-    cluster.start_all();
-    let mut client = Client::connect(&cluster.bootstrap_of(1));
-    for topic in [TOPIC, COPY] {
-        let _ = create_topic(&mut client, topic, i32::try_from(PARTITIONS).expect("a few"), &[]);
-    }
+    let faults = Fault::available(network.is_some(), disks.is_some());
+    let disks = disks.unwrap_or_default();
+    let mut cluster = start_cluster(network, &disks, &mut numbers);
     let clients = Clients::start(&cluster.bootstrap(), [TOPIC, COPY], PARTITIONS);
+    let default_clients = DefaultClients::start(&cluster.bootstrap(), STALLS, PARTITIONS);
     clients.wait_for_progress(PROGRESS);
-    let end = Instant::now() + Duration::from_secs(rounds(30, 15 * 60) as u64);
+    cluster.wait_until_whole();
+
+    let end = Instant::now() + Duration::from_secs(rounds(22, 15 * 60) as u64);
+    let mut history = Vec::new();
     while Instant::now() < end {
-        let fault = FAULTS[numbers.index(faults)];
-        let id = NODES[numbers.index(NODES.len())];
-        println!("{fault:?} {id}, {:?} before the end", end - Instant::now());
-        commit(fault, id, &mut cluster, &clients);
+        let (round, start) = (choose_round(&faults, &mut numbers), Instant::now());
+        println!("{round:?}, {:?} before the end", end - start);
+        run_round(
+            &round,
+            Machines { cluster: &mut cluster, disks: &disks },
+            &clients,
+            &mut numbers,
+        );
         clients.wait_for_progress(PROGRESS);
-        // The next fault may take any node: no record may hang on one alone.
+        // The next round may take any node's disk, so every record must be on the others again.
         cluster.wait_until_whole();
+        history.push((round, start, Instant::now()));
+    }
+
+    let [producer, consumer] = default_clients.finish();
+    println!(
+        "Longest stall of clients with default timeouts (overlapping faults can remove the majority):"
+    );
+    for (round, from, until) in history {
+        let [producer, consumer] = [&producer, &consumer].map(|one| one.longest_stall(from, until));
+        println!("  producer {producer:>8.1?}, consumer {consumer:>8.1?}: {round:?}");
     }
     let (records, contradictions) = clients.finish();
     println!("{records} records");
@@ -151,4 +95,74 @@ fn no_client_is_told_what_is_not_true() {
         contradictions.iter().take(10).collect::<Vec<_>>()
     });
     cluster.stop_together(&NODES);
+}
+
+/// Starts the nodes and creates the topics. Of the two checked topics, one has `min.insync.replicas=1` and the other
+/// 2. The seed decides which, and also decides the value for the internal topics.
+fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut Numbers) -> Cluster {
+    let default = ["1", "2"][numbers.index(2)];
+    let [of_topic, of_copy] = [["1", "2"], ["2", "1"]][numbers.index(2)];
+    println!(
+        "min.insync.replicas: {of_topic} for {TOPIC}, {of_copy} for {COPY}, otherwise {default}"
+    );
+    let min_isr = [("min.insync.replicas", default), ("transaction.state.log.min.isr", default)];
+    let mut cluster = Cluster::on(network, &[QUICK, &min_isr].concat());
+    for (id, disk) in NODES.into_iter().zip(disks) {
+        cluster.move_to(id, &disk.path());
+    }
+    cluster.start_all();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    let partitions = i32::try_from(PARTITIONS).expect("a few");
+    for (topic, min_isr) in [(TOPIC, of_topic), (COPY, of_copy), (STALLS, default)] {
+        let _ = create_topic(&mut client, topic, partitions, &[("min.insync.replicas", min_isr)]);
+    }
+    cluster
+}
+
+fn choose_round(faults: &[Fault], numbers: &mut Numbers) -> Round {
+    let mut nodes = shuffled(NODES.to_vec(), numbers);
+    nodes.truncate(1 + numbers.index(NODES.len()));
+    let mut allowed = faults.to_vec();
+    let choose = |id| {
+        let fault = allowed[numbers.index(allowed.len())];
+        if fault.loses_data() {
+            allowed.retain(|other| !other.loses_data());
+        }
+        (fault, id)
+    };
+    nodes.into_iter().map(choose).collect()
+}
+
+fn run_round(round: &Round, mut machines: Machines<'_>, clients: &Clients, numbers: &mut Numbers) {
+    let mut active = Vec::new();
+    for (fault, id) in round.iter().copied() {
+        let injected = machines.inject(fault, id);
+        // The other two nodes must cope with the first fault. A quarter of the rounds move on before they can.
+        if active.is_empty() && numbers.index(4) > 0 {
+            machines.wait_for_failover(&injected, clients);
+        } else {
+            pause(numbers);
+        }
+        active.push(injected);
+    }
+    for (healed, injected) in shuffled(active, numbers).into_iter().enumerate() {
+        if healed > 0 {
+            pause(numbers);
+        }
+        machines.heal(injected);
+    }
+    NODES.into_iter().for_each(|id| machines.cluster.wait_until_serving(id));
+}
+
+/// Lets the current combination of faults last for a random time, which is zero in half of the cases.
+fn pause(numbers: &mut Numbers) {
+    let ms = numbers.below(2 * PAUSE_MAX_MS).saturating_sub(PAUSE_MAX_MS);
+    std::thread::sleep(Duration::from_millis(ms));
+}
+
+fn shuffled<T>(mut items: Vec<T>, numbers: &mut Numbers) -> Vec<T> {
+    for last in (1..items.len()).rev() {
+        items.swap(last, numbers.index(last + 1));
+    }
+    items
 }
