@@ -158,7 +158,7 @@ async fn tell_leaders(broker: &Arc<Broker>, end: EndTransaction, places: Vec<Pla
     left.into_iter().flatten().collect()
 }
 
-/// Runs [`write`] on its own task, so that the markers can be retried if a hung disk blocks it.
+/// Runs [`write()`] on its own task, so that the markers can be retried if a hung disk blocks it.
 async fn write_locally(
     broker: Arc<Broker>,
     end: EndTransaction,
