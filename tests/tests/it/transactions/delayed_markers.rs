@@ -11,7 +11,7 @@ use tests::cluster::{Cluster, wait_until};
 use tests::coordinator::{OF_GROUP, OF_TRANSACTION, is_passing, settled, wait_for_coordinator};
 use tests::proxy::Proxy;
 use tests::topics::create_topic_on;
-use tests::transactions::Producer;
+use tests::transactions::{Producer, describe};
 
 use super::{TOPIC, consumed, latest};
 
@@ -51,19 +51,32 @@ impl Setup {
         Client::connect(&self.cluster.bootstrap_of(node))
     }
 
+    /// Connects to the current transaction coordinator.
+    fn coordinator(&self) -> Client {
+        let id = &self.producer.transactional_id;
+        let node = wait_until("a transaction coordinator", || {
+            Some(find_coordinator(&mut self.connect(LEADER), OF_TRANSACTION, id))
+                .filter(|id| *id >= 0)
+        });
+        self.connect(node)
+    }
+
     /// Opens a transaction with one record.
     fn produce(&mut self) {
-        let (mut coordinator, mut leader) = (self.connect(COORDINATOR), self.connect(LEADER));
-        assert_eq!(settled(|| self.producer.add_partition(&mut coordinator, 3, TOPIC)), 0);
+        assert_eq!(settled(|| self.producer.add_partition(&mut self.coordinator(), 3, TOPIC)), 0);
+        let mut leader = self.connect(LEADER);
         let records = [(1_700_000_000_000, b"v".to_vec())];
         assert_eq!(settled(|| self.producer.append(&mut leader, 11, TOPIC, &records)), 0);
     }
 
     /// Ends the transaction and waits until its markers are written.
     fn end(&mut self, commit: bool) {
-        let mut coordinator = self.connect(COORDINATOR);
-        assert_eq!(settled(|| self.producer.end(&mut coordinator, 3, commit)), 0);
-        let _ = tests::transactions::describe(&mut coordinator, &self.producer.transactional_id);
+        let end = || {
+            let mut coordinator = self.coordinator();
+            self.producer.end(&mut coordinator, 3, commit)
+        };
+        assert_eq!(settled(end), 0);
+        let _ = describe(&mut self.coordinator(), &self.producer.transactional_id);
     }
 
     /// Delivers every request that the coordinator has sent so far, and waits for the responses.
@@ -95,10 +108,15 @@ fn key_on(client: &mut Client, key_type: i8, node: i32) -> String {
     let mut keys = (0..).map(|number| format!("key-{number}"));
     wait_until(&format!("node {node} is a coordinator"), || {
         let key = keys.next()?;
-        let coordinator_keys = vec![key.as_str().into()];
-        let find = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };
-        (client.call(4, &find).coordinators[0].node_id == node).then_some(key)
+        (find_coordinator(client, key_type, &key) == node).then_some(key)
     })
+}
+
+/// Returns the coordinator's node ID, or -1 if there is none.
+fn find_coordinator(client: &mut Client, key_type: i8, key: &str) -> i32 {
+    let coordinator_keys = vec![key.into()];
+    let request = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };
+    client.call(4, &request).coordinators[0].node_id
 }
 
 fn committed_offset(client: &mut Client, group: &str) -> i64 {
@@ -126,6 +144,15 @@ fn a_delayed_marker_does_not_commit_the_next_transaction() {
     // The coordinator has retried on a new connection, in the same leader epoch.
     setup.produce();
     setup.assert_open_transaction_survives_old_markers();
+
+    // The coordinator changes. In the second round the partition already has a marker of the new one.
+    setup.cluster.stop(COORDINATOR);
+    setup.cluster.start_all();
+    setup.cluster.wait_until_whole();
+    for _ in 0..2 {
+        setup.produce();
+        setup.assert_open_transaction_survives_old_markers();
+    }
 
     // After a restart the leader no longer has the last attempt in memory.
     setup.produce();
