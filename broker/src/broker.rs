@@ -12,6 +12,7 @@ use storage::LogManager;
 use crate::auto_topics::AutoTopics;
 use crate::client::{Address, Security, ToPeers};
 use crate::config::{BrokerConfig, LiveConfig};
+use crate::connectivity::Connectivity;
 use crate::context::RequestContext;
 use crate::dispatch::declares;
 use crate::group::GroupCoordinator;
@@ -54,6 +55,7 @@ pub struct Parts {
     pub clock: Clock,
     pub config: Arc<LiveConfig>,
     pub controller: ControllerHandle,
+    pub connectivity: Arc<Connectivity>,
     pub replicas: Arc<ReplicaManager>,
     pub groups: GroupCoordinator,
     pub transactions: TransactionCoordinator,
@@ -176,6 +178,11 @@ impl Broker {
     /// The groups that wait for a transaction.
     pub fn held_back(&self) -> &HeldBack {
         &self.held_back
+    }
+
+    /// Returns what this broker knows about its connections to the rest of the cluster.
+    pub fn connectivity(&self) -> &Arc<Connectivity> {
+        &self.parts.connectivity
     }
 
     pub fn replicas(&self) -> &ReplicaManager {

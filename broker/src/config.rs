@@ -171,6 +171,8 @@ pub struct FetchConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicationConfig {
     pub replica_lag_time_max_ms: i64,
+    /// Whether `replica.lag.time.max.ms` is set explicitly.
+    pub is_lag_time_configured: bool,
     pub replica_fetch_wait_max_ms: i32,
     pub replica_fetch_min_bytes: i32,
     /// Of one partition.

@@ -44,6 +44,8 @@ pub struct ConnectionInfo {
     pub kind: ListenerKind,
     pub peer: SocketAddr,
     pub protocol: SecurityProtocol,
+    /// When the connection was accepted.
+    pub opened: Instant,
     /// Set once, by who has made sure of it.
     principal: OnceLock<Principal>,
     /// `None`: the listener has no SASL.
@@ -107,6 +109,7 @@ impl ConnectionInfo {
             kind: at.kind,
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
             protocol: at.protocol,
+            opened: Instant::now(),
             principal: OnceLock::new(),
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),

@@ -15,6 +15,7 @@
 //! | [`watchdog`] | abandons tasks that are stuck behind a hung disk |
 //! | [`handlers`] | one file for each API |
 //! | [`replication`] | the partitions of this broker: appends, reads, waiting |
+//! | [`connectivity`] | detection of network faults, and the behaviour of an isolated broker |
 //! | [`coordinator`] | what every coordinator is made of: shards, loading, timers |
 //! | [`group`] | the group coordinator: groups of all protocols, and committed offsets |
 //! | [`share`] | records of share groups: at the leaders of partitions, and the share coordinator |
@@ -49,6 +50,7 @@ pub mod client;
 #[cfg(test)]
 mod compatibility;
 pub mod config;
+pub mod connectivity;
 pub mod context;
 pub mod coordinator;
 pub mod dispatch;

@@ -33,6 +33,7 @@ pub async fn ask_leader<R: Request>(
         answer = client.call(version, request) => answer,
         // It may be frozen, and hold its connections.
         () = deposed(broker, leader, places) => return Err(ErrorCode::NotLeaderOrFollower),
+        () = broker.connectivity().until_unreachable(leader) => return Err(ErrorCode::NetworkException),
     };
     answer.map_err(|error| {
         tracing::debug!(leader, api = %R::KEY, %error, "A leader was not reached");

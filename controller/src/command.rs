@@ -34,8 +34,8 @@ pub use placement::{
     AlterPartitionReassignments, ElectionType, PartitionRef, PartitionResult, Reassignment,
 };
 pub use replication::{
-    BrokerWish, HeartbeatState, InSyncReplica, IsrChange, IsrChangeResult, LogEnd, LogReport,
-    LogState, ReportLogs,
+    BrokenLink, BrokerWish, BypassLinks, HeartbeatState, InSyncReplica, IsrChange, IsrChangeResult,
+    LinkReport, LogEnd, LogReport, LogState, ReportLogs,
 };
 pub use scram::{
     AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
@@ -80,6 +80,9 @@ pub enum Command {
         /// Its log directories that temporarily refuse appends, because they are full or hung.
         #[serde(default)]
         full_dirs: Vec<Uuid>,
+        /// Empty from brokers of earlier releases.
+        #[serde(default)]
+        links: LinkReport,
     },
     /// The leader of partitions changes who is in sync (KIP-497).
     AlterPartition {
@@ -103,6 +106,8 @@ pub enum Command {
         /// Whether preferred replicas take the lead back (`auto.leader.rebalance.enable`).
         prefer: bool,
     },
+    /// Moves leaders and shrinks ISRs because some brokers cannot reach each other.
+    BypassLinks(BypassLinks),
     CreateTopics(CreateTopics),
     DeleteTopics {
         topics: Vec<TopicRef>,
@@ -164,6 +169,8 @@ pub enum Outcome {
     AlterPartitionReassignments(Vec<PartitionResult>),
     /// How many partitions have changed.
     TendPartitions(usize),
+    /// The number of partitions that changed.
+    BypassLinks(usize),
     CreateTopics(Vec<CreateTopicResult>),
     DeleteTopics(Vec<DeleteTopicResult>),
     CreatePartitions(Vec<CreatePartitionsResult>),
@@ -354,6 +361,7 @@ impl Command {
                 | Command::ReportLogs(_)
                 | Command::ElectLeaders { .. }
                 | Command::TendPartitions { .. }
+                | Command::BypassLinks(_)
         )
     }
 

@@ -8,6 +8,7 @@
 //! [`MetadataImage`] and are told what changed by a [`MetadataDelta`].
 
 pub mod acl;
+pub mod broken_links;
 pub mod command;
 pub mod config_rules;
 pub mod delta;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::broken_links::BrokenLinks;
 use crate::image::brokers::BrokersImage;
 
 /// The last heartbeat of each unfenced broker.
@@ -15,6 +16,8 @@ pub struct Sessions {
     by_broker: BTreeMap<i32, Session>,
     /// The entry by which each silent broker was fenced.
     fenced_at: BTreeMap<i32, u64>,
+    /// The broken links that the heartbeats report.
+    pub links: BrokenLinks,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +37,12 @@ pub struct Expired {
 
 impl Sessions {
     pub fn new(timeout_ms: i64) -> Self {
-        Sessions { timeout_ms, by_broker: BTreeMap::new(), fenced_at: BTreeMap::new() }
+        Sessions {
+            timeout_ms,
+            by_broker: BTreeMap::new(),
+            fenced_at: BTreeMap::new(),
+            links: BrokenLinks::default(),
+        }
     }
 
     /// A heartbeat has arrived. It counts from its arrival: that a busy controller looks at it late

@@ -21,6 +21,7 @@ mod acls;
 mod alter_configs;
 mod alter_partition;
 mod brokers;
+mod bypass_links;
 mod client_quotas;
 mod create_partitions;
 mod create_topics;
@@ -108,6 +109,7 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
             wish,
             ref offline_dirs,
             ref full_dirs,
+            ..
         } => {
             let heartbeat =
                 Heartbeat { broker_id, broker_epoch, applied, wish, offline_dirs, full_dirs };
@@ -130,6 +132,9 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
         }
         Command::TendPartitions { prefer } => {
             Outcome::TendPartitions(elections::tend(image, prefer, context, out))
+        }
+        Command::BypassLinks(ref bypass) => {
+            Outcome::BypassLinks(bypass_links::decide(image, bypass, context, out))
         }
         Command::CreateTopics(ref request) => {
             Outcome::CreateTopics(create_topics::decide(image, request, context, &mut purse, out))

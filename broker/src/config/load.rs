@@ -47,6 +47,11 @@ const ZERO_CONFIG: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
+/// Heartbeat timing for a node of a cluster. With Kafka's 2 s and 9 s, a controller failover followed by a full session
+/// would stall clients for more than 10 s. The two values depend on each other, so setting either disables both.
+const HEARTBEATS: &[(&str, &str)] =
+    &[("broker.heartbeat.interval.ms", "1000"), ("broker.session.timeout.ms", "6000")];
+
 /// What holds in the image instead: it can be reached through a published port, and its data is in
 /// the volume.
 const IMAGE: &[(&str, &str)] = &[
@@ -103,6 +108,7 @@ impl Sources {
             refused = refused.and(merged.add_override(given));
         }
         merged.add_built_in(NODE);
+        merged.add_heartbeat_timing();
         if file.is_none() {
             if in_image {
                 let log_dirs = log_dirs_of_another_image(is_mounted);
@@ -169,6 +175,19 @@ impl Merged {
         let setting = Setting { value: value.trim().to_owned(), origin: Origin::Override };
         self.settings.insert(key.trim().to_owned(), setting);
         Ok(())
+    }
+
+    /// Adds [`HEARTBEATS`] unless the node runs alone or configures its own timing.
+    fn add_heartbeat_timing(&mut self) {
+        let value = |key: &str| self.settings.get(key).map_or("", |setting| setting.value.as_str());
+        let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+        let is_combined =
+            ["broker", "controller"].map(|role| value("process.roles").contains(role));
+        let is_alone =
+            is_combined == [true; 2] && !quorum.iter().any(|key| value(key).contains(','));
+        if !is_alone && !HEARTBEATS.iter().any(|(key, _)| self.settings.contains_key(*key)) {
+            self.add_built_in(HEARTBEATS);
+        }
     }
 
     /// Adds what nobody has set.

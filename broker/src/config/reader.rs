@@ -169,6 +169,7 @@ impl<'a> Reader<'a> {
     pub(super) fn replication(&self, warnings: &mut Vec<String>) -> ReplicationConfig {
         ReplicationConfig {
             replica_lag_time_max_ms: self.number("replica.lag.time.max.ms"),
+            is_lag_time_configured: self.layers.given("replica.lag.time.max.ms").is_some(),
             replica_fetch_wait_max_ms: self.int("replica.fetch.wait.max.ms"),
             replica_fetch_min_bytes: self.int("replica.fetch.min.bytes"),
             replica_fetch_max_bytes: self.int("replica.fetch.max.bytes"),

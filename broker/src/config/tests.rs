@@ -434,6 +434,27 @@ fn one_address_for_all_nodes_is_said_to_make_as_many_clusters() {
 }
 
 #[test]
+fn a_cluster_has_short_sessions_unless_either_heartbeat_key_is_set() {
+    let timing = |keys: &[&str]| {
+        let overrides = keys.iter().map(|key| (*key).to_owned()).collect();
+        let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+        let controller = loaded.config.controller;
+        (controller.broker_heartbeat_interval_ms, controller.broker_session_timeout_ms)
+    };
+    let cluster = [
+        "controller.quorum.voters=1@a:9093,2@b:9093,3@c:9093",
+        "listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093",
+        "controller.listener.names=CONTROLLER",
+    ];
+    assert_eq!(timing(&[]), (2000, 9000));
+    assert_eq!(timing(&cluster), (1000, 6000));
+    assert_eq!(
+        timing(&[&cluster[..], &["broker.heartbeat.interval.ms=7000"]].concat()),
+        (7000, 9000)
+    );
+}
+
+#[test]
 fn the_nodes_of_the_quorum_are_those_that_are_listed() {
     let listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n";
     let listed = |text: &str| {

@@ -10,9 +10,11 @@ use protocol_codec::messages::find_coordinator::{Coordinator, Request, Response}
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::{Broker, NodeAddress, endpoint};
+use crate::connectivity::isolation;
 use crate::context::RequestContext;
 use crate::coordinator::partition_for;
 use crate::group::OFFSETS_TOPIC;
+use crate::security::sasl::answers::Ending;
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::SHARE_STATE_TOPIC;
 use crate::share::key::ShareKey;
@@ -31,7 +33,15 @@ const KEY_TYPES_WITHOUT_WORDS: [i8; 3] =
 /// A broker, as a client reaches it.
 type Node = (i32, NodeAddress);
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Ending<Response> {
+    isolation::redirect(broker, context, respond(broker, context, request).await)
+}
+
+async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let image = broker.settled_image().await;
     let find = |key: &StrBytes| find(broker, &image, context, request.key_type, key);
     if context.api_version >= VERSION_KEYS {
@@ -105,7 +115,10 @@ fn find(
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let partition = partition_for(id, topic.partition_count().max(1));
-    let leader = topic.partition(partition).map(|partition| partition.leader);
+    let leader = topic
+        .partition(partition)
+        .filter(|state| !isolation::is_leader_stale(broker, &topic.id, partition, state))
+        .map(|state| state.leader);
     let node = leader
         .and_then(|leader| Some((leader, endpoint(image, leader, &context.connection.listener)?)));
     node.ok_or(ErrorCode::CoordinatorNotAvailable)

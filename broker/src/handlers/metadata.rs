@@ -18,8 +18,10 @@ use super::produce::is_internal;
 use super::submit::mutating_client;
 use crate::blocking;
 use crate::broker::{self, Broker, NodeAddress};
+use crate::connectivity::isolation;
 use crate::context::RequestContext;
 use crate::replication::replica_manager::Topics;
+use crate::security::sasl::answers::Ending;
 use crate::security::{Operation, Resource};
 
 /// From this version on, an empty list of topics means none; before, it means all.
@@ -31,7 +33,15 @@ const BY_ID_FROM: i16 = 12;
 /// More topics than this are told in pieces: a request of a megabyte can name 100,000 that nobody has.
 const TOPICS_A_TURN: usize = 1000;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Ending<Response> {
+    isolation::redirect(broker, context, respond(broker, context, request).await)
+}
+
+async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let image = broker.settled_image().await;
     let listener = &*context.connection.listener;
     let mut response = Response {
@@ -273,7 +283,8 @@ impl View<'_> {
                 && !is_offline(id)
         };
         let leader = partition.leader;
-        let error = if leader < 0 || !brokers.is_active(leader) || is_offline(leader) {
+        let is_stale = isolation::is_leader_stale(self.broker, topic, number, partition);
+        let error = if leader < 0 || !brokers.is_active(leader) || is_offline(leader) || is_stale {
             ErrorCode::LeaderNotAvailable
         } else if is_reachable(leader) {
             ErrorCode::None

@@ -91,7 +91,7 @@ impl<'a> Lookup<'a> {
         let topics = broker.replicas().topics();
         let here = topics.by_id(&topic_id).and_then(|topic| topic.partition(index));
         let partition = here.ok_or_else(|| absent(Some(topic), index))?;
-        if !partition.is_leader() {
+        if !partition.is_leader() || partition.is_suspended() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let key = ShareKey::new(group, topic_id, index);

@@ -4,8 +4,9 @@
 //! one replica never gets there.
 
 mod followers;
+mod suspension;
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -73,6 +74,8 @@ pub struct Partition {
     followers: IoMutex<Option<LeaderState>>,
     /// Up to where the leader that this broker follows said that records are committed.
     leader_high_watermark: AtomicI64,
+    /// See [`Partition::is_suspended`].
+    is_suspended: AtomicBool,
     waiters: Waiters,
     /// The counters of the topic, which all its partitions share.
     counters: Arc<TopicCounters>,
@@ -191,6 +194,7 @@ impl Partition {
             replication: ArcSwap::from_pointee(replication),
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
+            is_suspended: AtomicBool::new(false),
             waiters: Waiters::default(),
             counters,
         });
@@ -273,6 +277,7 @@ impl Partition {
         } else {
             self.take_role(registration);
             self.leadership.store(leadership.pack(), Ordering::Release);
+            self.is_suspended.store(false, Ordering::Release);
             self.waiters.wake_all();
             None
         };
@@ -314,6 +319,15 @@ impl Partition {
         &self,
         current_leader_epoch: i32,
     ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+        self.check_not_suspended()?;
+        self.log_for_follower(current_leader_epoch)
+    }
+
+    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended.
+    pub fn log_for_follower(
+        &self,
+        current_leader_epoch: i32,
+    ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id || log.is_some_and(|log| log.is_blocked()) {
             return Err(self.not_leader(leadership));
@@ -327,6 +341,7 @@ impl Partition {
         &self,
         current_leader_epoch: i32,
     ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+        self.check_not_suspended()?;
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id && !self.replication().is_in_sync_here {
             return Err(self.not_leader(leadership));

@@ -2,7 +2,8 @@
 
 use controller::command::{
     AlterConfigs, AlterPartitionReassignments, BrokerWish, Command, ConfigChange, ConfigOperation,
-    ConfigOperations, CreateTopics, NewTopic, Outcome, PartitionRef, Reassignment, RegisterBroker,
+    ConfigOperations, CreateTopics, LinkReport, NewTopic, Outcome, PartitionRef, Reassignment,
+    RegisterBroker,
 };
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
@@ -42,6 +43,7 @@ impl Scene {
             wish: BrokerWish::Serve,
             offline_dirs: vec![],
             full_dirs: vec![],
+            links: LinkReport::default(),
         };
         controller.submit(heartbeat).await.unwrap();
         let topic = NewTopic {

@@ -12,6 +12,7 @@ use storage::attempt;
 use super::neighbours;
 use crate::broker::Clock;
 use crate::config::LiveConfig;
+use crate::connectivity::Connectivity;
 use crate::group::GroupCoordinator;
 use crate::quorum::Identity;
 use crate::quota::Quotas;
@@ -26,6 +27,7 @@ use crate::transaction::TransactionCoordinator;
 pub(super) struct Follower {
     pub(super) node_id: i32,
     pub(super) config: Arc<LiveConfig>,
+    pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: GroupCoordinator,
     pub(super) transactions: TransactionCoordinator,
@@ -39,6 +41,7 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let _roles = self.connectivity.lock_roles();
         self.identity.follow(image);
         attempt("following the access control entries", || self.authorizer.follow(image));
         let changed = |kind| delta.configs_changed.keys().any(move |r| r.kind == kind);

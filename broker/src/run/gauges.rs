@@ -59,6 +59,7 @@ impl Gauges for BrokerGauges {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
         kafka::unclean_elections(out, count(&isr.unclean_elections));
+        connectivity(&broker, out);
         let now_ms = broker.clock().wall_ms();
         cleaner::collect(&broker.log_manager().cleaner_status(now_ms), out);
         let quorum = broker.controller().quorum_status();
@@ -91,6 +92,20 @@ impl Gauges for BrokerGauges {
             ListenerGauges { listener: &listener, connections }.collect(out);
         }
     }
+}
+
+fn connectivity(broker: &Broker, out: &mut Exposition) {
+    let connectivity = broker.connectivity();
+    let help =
+        "1 while this broker has lost the controller and other brokers and redirects clients.";
+    out.gauge(
+        "barnabas_broker_isolated",
+        help,
+        &[],
+        f64::from(u8::from(connectivity.is_isolated())),
+    );
+    let help = "Active brokers whose inter-broker listener does not respond to this broker.";
+    out.gauge("barnabas_unreachable_brokers", help, &[], connectivity.unreachable_count() as f64);
 }
 
 fn collect_partition(

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::startup::StartError;
 use crate::broker::BrokerEpoch;
+use crate::connectivity::Connectivity;
 use crate::replication::ReplicaManager;
 
 /// Between heartbeats while something is waited for: to be unfenced, or to be let go.
@@ -42,6 +43,7 @@ pub(super) struct Membership {
     pub(super) logs: Arc<LogManager>,
     /// Triggers a heartbeat before the interval has elapsed.
     pub(super) beat_now: Arc<Notify>,
+    pub(super) connectivity: Arc<Connectivity>,
     /// `broker.heartbeat.interval.ms`.
     pub(super) heartbeat_interval: Duration,
 }
@@ -171,6 +173,7 @@ impl Membership {
         answers: watch::Sender<Option<HeartbeatState>>,
     ) {
         let patience = self.heartbeat_interval.max(PATIENCE_MIN);
+        let mut links = self.connectivity.subscribe();
         loop {
             let wish = *wishes.borrow_and_update();
             let known = self.controller.image();
@@ -183,6 +186,7 @@ impl Membership {
             };
             let pause = match answer {
                 Ok(Ok(state)) => {
+                    self.connectivity.controller_responded(state.fenced);
                     let was_fenced = answers.borrow().is_some_and(|state| state.fenced);
                     answers.send_replace(Some(state));
                     if was_fenced && !state.fenced {
@@ -207,6 +211,7 @@ impl Membership {
                 () = sleep(pause) => {}
                 () = self.beat_now.notified() => {}
                 () = self.access_changed(&known) => {}
+                _changed = links.changed() => {}
                 // An error: nobody waits for this broker any more.
                 wish = wishes.changed() => if wish.is_err() { return },
             }
@@ -239,6 +244,7 @@ impl Membership {
             wish,
             offline_dirs: self.offline_dirs(),
             full_dirs: self.logs.full_directory_ids(),
+            links: self.connectivity.report(),
         };
         match self.controller.submit(heartbeat).await? {
             Outcome::BrokerHeartbeat(result) => Ok(result),

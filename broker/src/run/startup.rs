@@ -32,6 +32,7 @@ use crate::auto_topics::AutoTopics;
 use crate::broker::{Broker, BrokerEpoch, Clock, Guards, Parts};
 use crate::client::ToPeers;
 use crate::config::{BrokerConfig, LiveConfig};
+use crate::connectivity::{Connectivity, isolation, monitor};
 use crate::group;
 use crate::import;
 use crate::logging::{self, LogLevels};
@@ -142,7 +143,9 @@ pub(super) async fn start(
     let replicas = background::replica_manager(&config, &epoch, clock, &logs, &recovery);
     let (groups, transactions, shares) = background::coordinators(&config, &replicas, clock);
     let quotas = Arc::new(Quotas::new(clock, &config.load()));
+    let connectivity = Arc::new(Connectivity::new(&config.load()));
     let follower = Follower {
+        connectivity: connectivity.clone(),
         node_id,
         config: config.clone(),
         replicas: replicas.clone(),
@@ -167,6 +170,7 @@ pub(super) async fn start(
         producer_ids: ProducerIds::new(node_id, controller.clone(), epoch.clone()),
         config,
         controller,
+        connectivity,
         replicas,
         groups,
         transactions,
@@ -253,6 +257,8 @@ impl Node {
         background::report_directories(&self.broker, self.epoch.clone());
         background::reserve_producer_ids(&self.broker);
         background::replicate(&self.broker, &self.epoch);
+        tokio::spawn(monitor::run(self.broker.clone()));
+        tokio::spawn(isolation::run(self.broker.clone()));
         tokio::spawn(background::expire_delegation_tokens(self.broker.clone()));
         self.accepting.extend(opened.into_iter().flat_map(|one| one.serve(&self.broker)));
         logging::announce_unfenced(self.broker.node_id());
@@ -303,6 +309,7 @@ impl Node {
             epoch: self.epoch.clone(),
             logs: self.logs.clone(),
             beat_now: Arc::default(),
+            connectivity: self.broker.connectivity().clone(),
             heartbeat_interval: Duration::from_millis(heartbeat_ms),
         })
     }

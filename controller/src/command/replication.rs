@@ -24,6 +24,33 @@ pub struct HeartbeatState {
     pub may_shut_down: bool,
 }
 
+/// The state of a broker's connections to other brokers, sent with every heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkReport {
+    /// The brokers whose inter-broker listener does not respond to the sender.
+    pub unreachable: Vec<i32>,
+    /// The sender has an explicit `replica.lag.time.max.ms`, so its followers stay in the ISR for that long.
+    pub waits_for_followers: bool,
+}
+
+/// Broker `from` cannot reach the inter-broker listener of broker `to`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BrokenLink {
+    pub from: i32,
+    pub to: i32,
+}
+
+/// The active controller's response to broken links; see [`crate::broken_links`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BypassLinks {
+    /// A follower that cannot reach its leader leaves the ISR.
+    pub links: Vec<BrokenLink>,
+    /// These brokers give up every leadership that another replica can take without losing committed records.
+    pub demoted: Vec<i32>,
+    /// These leaders remove their followers from the ISR themselves ([`LinkReport::waits_for_followers`]).
+    pub waiting_leaders: Vec<i32>,
+}
+
 /// The in-sync replicas that the leader of a partition proposes.
 ///
 /// The epochs are those of the registration that the leader knows: a proposal that is based on

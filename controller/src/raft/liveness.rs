@@ -4,8 +4,9 @@
 //! session goes on.
 
 use super::node::Node;
-use crate::command::{Command, HeartbeatState, Outcome};
+use crate::command::{BypassLinks, Command, HeartbeatState, Outcome};
 use crate::config_rules::LeaderBalance;
+use crate::publisher::Reply;
 use crate::sessions::{Expired, Sessions};
 
 /// The length of a tick.
@@ -26,7 +27,8 @@ impl Node {
     /// Every broker that heartbeats lives, whatever becomes of the command. One whose heartbeat is as
     /// old as its death gets an answer that changes nothing.
     pub(super) fn note_heartbeat(&mut self, command: &Command) -> Option<Outcome> {
-        let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, .. } = command else {
+        let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, links, .. } = command
+        else {
             return None;
         };
         let now_ms = self.contacts.now_ms();
@@ -36,8 +38,30 @@ impl Node {
             return Some(Outcome::BrokerHeartbeat(Ok(behind)));
         }
         sessions.touch(*broker_id, *broker_epoch, *applied, now_ms);
+        sessions.links.report(*broker_id, links);
         self.contacts.found(*broker_id);
         None
+    }
+
+    /// Moves leaders and shrinks ISRs while brokers report that they cannot reach each other.
+    pub(super) fn bypass_broken_links(&mut self, now_ms: i64) {
+        let (Some(sessions), Some(image)) = (&mut self.sessions, &self.speculative) else { return };
+        let Some(bypass) = sessions.links.tick(&image.brokers, self.contacts.now_ms()) else {
+            return;
+        };
+        let BypassLinks { links, demoted, .. } = bypass.clone();
+        // A failed command is repeated while the links stay broken.
+        let log: Reply = Box::new(move |outcome| {
+            if let Ok(Outcome::BypassLinks(partitions @ 1..)) = outcome {
+                tracing::warn!(
+                    ?links,
+                    ?demoted,
+                    partitions,
+                    "Some brokers cannot reach each other, so leaders were moved or ISRs were shrunk"
+                );
+            }
+        });
+        self.submit(now_ms, 0, Command::BypassLinks(bypass), log);
     }
 
     /// Looks after all partitions from time to time.
@@ -45,6 +69,8 @@ impl Node {
         let LeaderBalance { check_interval_ms, prefer } = self.rules.leader_balance();
         let is_due = self.contacts.now_ms() % check_interval_ms.max(TICK_MS) < TICK_MS;
         if is_due && self.speculative.is_some() {
+            // The preferred leader may be a broker that its followers cannot reach.
+            let prefer = prefer && self.sessions.as_ref().is_some_and(|all| all.links.is_empty());
             // If nothing comes of it, the next time is soon enough.
             self.submit(now_ms, 0, Command::TendPartitions { prefer }, Box::new(|_| {}));
         }

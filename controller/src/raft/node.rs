@@ -195,6 +195,7 @@ impl Node {
         self.tend_snapshots();
         self.tend_silent();
         self.fence_silent(now_ms);
+        self.bypass_broken_links(now_ms);
         self.tend_partitions(now_ms);
         if self.catch_up == CatchUp::Asked {
             // The question or its answer may be lost.

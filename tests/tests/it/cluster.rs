@@ -13,6 +13,7 @@ mod hung_disk;
 mod latest;
 mod losses;
 mod moved;
+mod network_faults;
 mod roles;
 mod status;
 mod strangers;

@@ -5,13 +5,15 @@ use super::row::{ConfigKey, Valid, boolean, int, list, long, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     int("broker.heartbeat.interval.ms").default("2000").acted(
-        "How often a broker tells the controller that it is alive."),
+        "How often a broker tells the controller that it is alive. \
+         A node of a cluster uses 1000 unless this key or broker.session.timeout.ms is set."),
     int("broker.id").default("-1").acted(
         "The old name of node.id. If both are given they must be equal."),
     string("broker.rack").acted(
         "The rack or zone of this broker, used to spread replicas and to fetch from near ones."),
     int("broker.session.timeout.ms").default("9000").acted(
-        "A broker that has not been heard of for this long is fenced."),
+        "A broker that has not been heard of for this long is fenced. \
+         A node of a cluster uses 6000 unless this key or broker.heartbeat.interval.ms is set."),
     boolean("controlled.shutdown.enable").default("true").known(
         "Whether leadership is handed over before the broker stops. It always is here."),
     list("controller.listener.names").required().valid(Valid::NonEmptyList).acted(

@@ -41,7 +41,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("replica.high.watermark.checkpoint.interval.ms").default("5000").acted(
         "How often high watermarks are written down."),
     long("replica.lag.time.max.ms").default("30000").acted(
-        "A follower that has not caught up for this long leaves the in-sync replicas."),
+        "A follower that has not caught up for this long leaves the in-sync replicas. \
+         Unless this key is set, a follower that cannot reach its leader leaves them after about 5 s."),
     string("replica.selector.class").acted(
         "What chooses the replica a consumer reads from: the leader, or one in the consumer's rack."),
     int("replica.socket.receive.buffer.bytes").default("65536").known(

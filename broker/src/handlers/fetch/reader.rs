@@ -76,9 +76,8 @@ impl Reader {
         match self {
             Self::Consumer => partition.consumer_log(leader_epoch),
             Self::DebuggingConsumer => partition.any_log(leader_epoch),
-            Self::LeadersConsumer | Self::Follower(_) | Self::Impostor => {
-                partition.leader_log(leader_epoch)
-            }
+            Self::Follower(_) => partition.log_for_follower(leader_epoch),
+            Self::LeadersConsumer | Self::Impostor => partition.leader_log(leader_epoch),
         }
     }
 }
@@ -134,7 +133,7 @@ impl Follower {
     /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged.
     pub(crate) fn note_partition(self, partition: &Arc<Partition>, wanted: &Wanted) {
         let Self { broker_id, broker_epoch, may_join } = self;
-        let Ok((log, _)) = partition.leader_log(wanted.current_leader_epoch) else { return };
+        let Ok((log, _)) = partition.log_for_follower(wanted.current_leader_epoch) else { return };
         let offset = wanted.fetch_offset;
         let is_part = parted(log, wanted) == Ok(None)
             && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);

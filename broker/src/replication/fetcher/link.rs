@@ -168,7 +168,10 @@ impl Link {
         let mut call = pin!(client.call(FETCH_VERSION, request));
         loop {
             match timeout(LATE_INTERVAL, &mut call).await {
-                Ok(Ok(response)) => return Some(response),
+                Ok(Ok(response)) => {
+                    self.broker.connectivity().broker_responded(leader);
+                    return Some(response);
+                }
                 Ok(Err(error)) => {
                     tracing::debug!(leader, %error, "Fetch failed");
                     return None;
@@ -177,6 +180,8 @@ impl Link {
                     tracing::debug!(leader, "The process that was asked is no more");
                     return None;
                 }
+                // A new connection notices the end of the fault sooner than TCP's retransmissions do.
+                Err(_) if self.broker.connectivity().is_unreachable(leader) => return None,
                 Err(_) => {}
             }
         }

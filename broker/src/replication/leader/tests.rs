@@ -231,6 +231,19 @@ fn an_idle_partition_throws_nobody_out() {
     assert_eq!(scene.proposed(10 * LAG_MAX_MS), None);
 }
 
+#[test]
+fn only_a_silent_replica_that_could_be_elected_is_a_lost_successor() {
+    let mut scene = Scene::with_isr(&[0, 1, 2]);
+    scene.fetch(1, 10, 5_000);
+    assert!(scene.leader.has_lost_successor(4_000));
+    scene.confirm(2, &[0, 1], 5_000);
+    assert!(!scene.leader.has_lost_successor(4_000));
+    scene.confirm(3, &[0], 5_000);
+    assert!(!scene.leader.has_lost_successor(9_000));
+    scene.leader.registered(registered(4, &[0], &[1]), 5_000);
+    assert!(scene.leader.has_lost_successor(9_000));
+}
+
 /// KIP-903: a late fetch of a process that has died says nothing of the log that is there now.
 #[test]
 fn a_fetch_of_an_old_incarnation_does_not_count() {

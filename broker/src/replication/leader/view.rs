@@ -18,6 +18,13 @@ impl LeaderState {
         (follower.end >= 0).then_some(follower.end)
     }
 
+    /// Returns whether a replica that the controller could elect has not fetched since `since_ms`. As long as all such
+    /// replicas fetch in this leader epoch, none of them has become the leader.
+    pub fn has_lost_successor(&self, since_ms: i64) -> bool {
+        let is_electable = |one: &&Follower| self.has_eligible || self.may_be_in_sync(one.id);
+        self.followers.iter().filter(is_electable).any(|one| one.fetched_ms < since_ms)
+    }
+
     /// Whether the metadata counts a broker in.
     pub fn is_in_sync(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id)

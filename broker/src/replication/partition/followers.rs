@@ -97,7 +97,7 @@ impl Partition {
     pub fn look_at_followers(self: &Arc<Self>) {
         let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return };
         let mut followers = self.followers.lock();
-        let Some(state) = &mut *followers else { return };
+        let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return };
         let now_ms = self.shared.clock.monotonic_ms();
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let min_isr = min_isr.min(self.replication().replicas);

@@ -1,7 +1,7 @@
 //! Brokers that fall silent are fenced by whoever leads.
 
 use super::world::World;
-use crate::command::{BrokerWish, Command};
+use crate::command::{BrokerWish, Command, LinkReport};
 use crate::testing::broker_registration;
 
 /// Three nodes whose brokers serve; each also votes.
@@ -43,6 +43,7 @@ fn heartbeat(world: &mut World, broker_id: i32, applied: u64) {
         wish: BrokerWish::Serve,
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
+        links: LinkReport::default(),
     };
     submit(world, heartbeat);
 }

@@ -7,11 +7,12 @@ use crate::acl::{
 };
 use crate::command::{
     AlterClientQuotas, AlterConfigs, AlterPartitionReassignments, AlterUserScramCredentials,
-    BrokerWish, ChangeDelegationToken, Command, ConfigChange, ConfigOperation, ConfigOperations,
-    CreateDelegationToken, CreateTopics, ElectionType, FeatureUpdate, InSyncReplica, IsrChange,
-    LogEnd, LogReport, LogState, NewPartitions, NewTopic, PartitionRef, QuotaAlteration,
-    Reassignment, RegisterBroker, ReplicaDirectory, ReportLogs, ScramDeletion, TokenChange,
-    TopicRef, UpdateFeatures, UpgradeType,
+    BrokenLink, BrokerWish, BypassLinks, ChangeDelegationToken, Command, ConfigChange,
+    ConfigOperation, ConfigOperations, CreateDelegationToken, CreateTopics, ElectionType,
+    FeatureUpdate, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
+    NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
+    ReplicaDirectory, ReportLogs, ScramDeletion, TokenChange, TopicRef, UpdateFeatures,
+    UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -35,6 +36,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         }
         "elect" => elect(&words),
         "reassign" => reassign(&words),
+        "bypass" => bypass(&words),
         "tend" => Command::TendPartitions { prefer: words == ["prefer"] },
         "assign-dir" => {
             let broker_id = number(words[0]);
@@ -328,6 +330,19 @@ fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
     request
 }
 
+/// `bypass FROM>TO... [demoted=BROKER] [waiting=BROKER]`
+fn bypass(words: &[&str]) -> Command {
+    let mut bypass = BypassLinks::default();
+    for word in words {
+        match word.split_once(['=', '>']).unwrap() {
+            ("demoted", id) => bypass.demoted.push(number(id)),
+            ("waiting", id) => bypass.waiting_leaders.push(number(id)),
+            (from, to) => bypass.links.push(BrokenLink { from: number(from), to: number(to) }),
+        }
+    }
+    Command::BypassLinks(bypass)
+}
+
 /// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13]`; without `applied` it knows everything.
 fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
     let (mut applied, mut wish) = (u64::MAX, BrokerWish::Serve);
@@ -343,7 +358,15 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
             _ => panic!("unknown {word}"),
         }
     }
-    Command::BrokerHeartbeat { broker_id, broker_epoch, applied, wish, offline_dirs, full_dirs }
+    Command::BrokerHeartbeat {
+        broker_id,
+        broker_epoch,
+        applied,
+        wish,
+        offline_dirs,
+        full_dirs,
+        links: LinkReport::default(),
+    }
 }
 
 /// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [leader-epoch=+N] [partition-epoch=-N]`, the epochs being

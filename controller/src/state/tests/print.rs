@@ -48,7 +48,9 @@ pub(super) fn outcome(outcome: &Outcome) -> String {
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        Outcome::TendPartitions(count) => writeln!(out, "partitions: {count}").unwrap(),
+        Outcome::TendPartitions(count) | Outcome::BypassLinks(count) => {
+            writeln!(out, "partitions: {count}").unwrap()
+        }
         Outcome::CreateTopics(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |created| {

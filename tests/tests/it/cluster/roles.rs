@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol_codec::messages::{api_versions, describe_quorum, init_producer_id, metadata};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset};
+use rustix::process::Signal;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::{Client, ask};
 use tests::cluster::wait_until;
@@ -13,10 +14,13 @@ use tests::numbered::Numbered;
 use tests::ports::free_port;
 use tests::process::PATIENCE;
 use tests::tool::kcat;
-use tests::topics::create_topic;
+use tests::topics::{create_topic, create_topic_on};
 
 const TOPIC: &str = "apart";
 const PARTITIONS: i32 = 3;
+
+/// No session expires during a test.
+const LONG_SESSION_MS: &str = "600000";
 
 /// Controllers and brokers, each a process of its own.
 struct Apart {
@@ -29,6 +33,11 @@ struct Apart {
 impl Apart {
     /// Controllers have the ids from 1 on, brokers those from 11 on.
     fn start(controllers: usize, brokers: usize) -> Self {
+        Self::with_session(controllers, brokers, LONG_SESSION_MS)
+    }
+
+    /// Starts the same nodes with this `broker.session.timeout.ms` on the brokers.
+    fn with_session(controllers: usize, brokers: usize, session_ms: &str) -> Self {
         let ports: Vec<u16> = (0..controllers).map(|_| free_port()).collect();
         let voters: Vec<String> =
             (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -42,6 +51,7 @@ impl Apart {
         let replicas = brokers.min(2).to_string();
         let broker = |id: usize| {
             let node = node(id, "broker", &voters)
+                .with("broker.session.timeout.ms", session_ms)
                 .with("default.replication.factor", &replicas)
                 .with("offsets.topic.replication.factor", &replicas);
             let running = node.launch();
@@ -75,8 +85,7 @@ fn node(id: usize, role: &str, voters: &str) -> Node {
         .with("process.roles", role)
         .with("controller.quorum.voters", voters)
         .with("controller.listener.names", "CONTROLLER")
-        // Nobody is found dead by this.
-        .with("broker.session.timeout.ms", "600000")
+        .with("broker.session.timeout.ms", LONG_SESSION_MS)
 }
 
 #[test]
@@ -101,7 +110,7 @@ fn a_broker_that_waits_for_its_id_lets_nobody_hang(apart: &Apart) {
 /// Nothing changes in the cluster meanwhile, and clients do not notice.
 #[test]
 fn brokers_serve_while_all_controllers_are_gone() {
-    let mut apart = Apart::start(3, 2);
+    let mut apart = Apart::with_session(3, 2, "6000");
     let bootstrap = apart.bootstrap();
     let mut client = Client::connect(&apart.brokers[0].0.bootstrap());
     let _ = create_topic(&mut client, TOPIC, PARTITIONS, &[]);
@@ -119,6 +128,9 @@ fn brokers_serve_while_all_controllers_are_gone() {
 
     for (_, running) in &mut apart.controllers {
         running.take().expect("it runs").kill();
+    }
+    for (_, broker) in &mut apart.brokers {
+        let _ = broker.process().wait_for_line("The active controller does not respond");
     }
     load.produce_until_acked(5000);
     read_and_commit(&consumer);
@@ -144,6 +156,25 @@ fn brokers_serve_while_all_controllers_are_gone() {
     load.finish();
     load.check(&bootstrap);
     apart.stop();
+}
+
+/// The leader cannot distinguish a paused follower from one that a new controller has elected.
+#[test]
+fn without_controllers_a_leader_is_suspended_until_its_follower_returns() {
+    let mut apart = Apart::with_session(1, 2, "6000");
+    let leader = apart.brokers[0].0.bootstrap();
+    create_topic_on(&mut Client::connect(&leader), TOPIC, &[11, 12]);
+    let mut load = Numbered::new(&leader, TOPIC, 1);
+    load.produce_until_acked(100);
+
+    apart.controllers[0].1.take().expect("it runs").kill();
+    apart.brokers[1].1.process().signal(Signal::STOP);
+    let _ = apart.brokers[0].1.process().wait_for_line("This broker is isolated");
+    apart.brokers[1].1.process().signal(Signal::CONT);
+    load.produce_until_acked(1000);
+    load.finish();
+    load.check(&leader);
+    apart.brokers.into_iter().for_each(|(_, running)| running.kill());
 }
 
 fn read_and_commit(consumer: &BaseConsumer) {

@@ -1,0 +1,124 @@
+//! Advances the failure detector and probes the brokers that it has not heard from.
+//!
+//! Fetch responses already prove that a leader is reachable. Any other broker receives an ApiVersions request on a
+//! separate connection. The probe distinguishes a slow fetch from a broken link, and it notices the end of a fault
+//! when the unreachable broker no longer leads anything.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::MetadataImage;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::api_versions;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::Status;
+use super::detector::TICK_MS;
+use crate::broker::Broker;
+use crate::client::{Address, Client, ClientConfig};
+
+pub(super) const TICK: Duration = Duration::from_millis(TICK_MS.unsigned_abs());
+
+/// The first version of ApiVersions that names the expected node (KIP-1242).
+const PROBE_VERSION: i16 = 5;
+
+/// A probe reconnects after this time. TCP backs off exponentially, so the old connection would notice the end of a
+/// long fault late.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The probe connection to one broker.
+struct Probe {
+    client: Client,
+    request: Option<JoinHandle<()>>,
+}
+
+/// Runs until the node stops.
+pub async fn run(broker: Arc<Broker>) {
+    let (connectivity, node_id) = (broker.connectivity(), broker.node_id());
+    let mut probes: BTreeMap<i32, Probe> = BTreeMap::new();
+    while !broker.net().is_draining() {
+        let image = broker.image();
+        let peers = peers(&broker, &image);
+        probes.retain(|id, probe| peers.get(id) == Some(probe.client.address()));
+        if image.brokers.iter().all(|other| other.id == node_id) {
+            // A single broker needs no timer.
+            publish(&broker, Status::default());
+            if broker.controller().applied(image.last_applied.index + 1).await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let silent = connectivity.detector.lock().tick(peers.keys().copied());
+        let status = connectivity.detector.lock().status();
+        publish(&broker, status);
+        for (id, address) in peers.into_iter().filter(|(id, _)| silent.contains(id)) {
+            probes.entry(id).or_insert_with(|| Probe::connect(&broker, address)).send(&broker, id);
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Returns the inter-broker addresses of the other active brokers.
+fn peers(broker: &Broker, image: &MetadataImage) -> BTreeMap<i32, Address> {
+    let listener = broker.config().listeners.inter_broker.clone();
+    let others = image.brokers.iter().filter(|one| one.id != broker.node_id() && one.is_active());
+    let addresses = others.filter_map(|other| {
+        let endpoint = other.endpoint(&listener)?;
+        Some((other.id, Address::new(endpoint.host.clone(), endpoint.port)))
+    });
+    addresses.collect()
+}
+
+fn publish(broker: &Broker, status: Status) {
+    let sender = &broker.connectivity().status;
+    let before = sender.borrow().clone();
+    if before == status {
+        return;
+    }
+    if status.lost_controller && !before.lost_controller {
+        tracing::warn!("The active controller does not respond to this broker's heartbeats");
+    }
+    for broker_id in status.unreachable.difference(&before.unreachable) {
+        tracing::warn!(
+            broker_id,
+            "A broker does not respond on its inter-broker listener. Check the network and its \
+             advertised.listeners"
+        );
+    }
+    sender.send_replace(status);
+}
+
+impl Probe {
+    fn connect(broker: &Broker, address: Address) -> Self {
+        let config = ClientConfig {
+            client_id: format!("broker-{}-probe", broker.node_id()).into(),
+            security: broker.to_brokers().clone(),
+            request_timeout: PROBE_TIMEOUT,
+            lost_after: PROBE_TIMEOUT,
+            ..ClientConfig::default()
+        };
+        Self { client: Client::connect(address, config), request: None }
+    }
+
+    /// Sends a request unless the previous one is still pending.
+    fn send(&mut self, broker: &Arc<Broker>, broker_id: i32) {
+        if self.request.as_ref().is_some_and(|request| !request.is_finished()) {
+            return;
+        }
+        let (broker, client) = (broker.clone(), self.client.clone());
+        self.request = Some(tokio::spawn(async move {
+            let request = api_versions::Request {
+                client_software_name: "barnabas".into(),
+                client_software_version: env!("CARGO_PKG_VERSION").into(),
+                node_id: broker_id,
+                ..Default::default()
+            };
+            let response = client.call(PROBE_VERSION, &request).await;
+            if response.is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
+                broker.connectivity().broker_responded(broker_id);
+            }
+        }));
+    }
+}

@@ -1,0 +1,58 @@
+//! BypassLinks: moves leaders and shrinks ISRs so that no partition depends on a broken link between two brokers.
+//!
+//! [`crate::broken_links`] chooses the demoted brokers.
+
+use super::partition_update::PartitionUpdate;
+use super::{Context, leadership};
+use crate::command::{BrokenLink, BypassLinks};
+use crate::image::MetadataImage;
+use crate::image::topics::PartitionRegistration;
+use crate::record::MetadataRecord;
+
+/// Returns the number of partitions that change.
+pub(super) fn decide(
+    image: &MetadataImage,
+    bypass: &BypassLinks,
+    context: &Context<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> usize {
+    let before = out.len();
+    for (topic, partition_id, partition) in leadership::partitions(image) {
+        let leader = partition.leader;
+        let moves = bypass.demoted.contains(&leader) && has_successor(image, partition, bypass);
+        // A demoted broker leaves the ISR with its leadership, because the new leader would otherwise wait for a
+        // replica that may be unable to fetch. It rejoins as soon as it does fetch.
+        let leaves = |id: i32| {
+            if moves {
+                return bypass.demoted.contains(&id);
+            }
+            bypass.links.contains(&BrokenLink { from: id, to: leader })
+                && !bypass.waiting_leaders.contains(&leader)
+        };
+        if !partition.isr.iter().any(|id| leaves(*id)) {
+            continue;
+        }
+        let may_lead = |id| !leaves(id) && leadership::may_lead(image, partition, id, None);
+        let config = context.rules.election(&image.configs, &topic.name);
+        let mut update = PartitionUpdate::new(partition, config, &may_lead);
+        update.isr.retain(|id| !leaves(*id));
+        out.extend(update.change(topic.id, partition_id).map(MetadataRecord::PartitionChange));
+    }
+    out.len() - before
+}
+
+/// Returns whether a broker that is not demoted has every committed record and can lead.
+fn has_successor(
+    image: &MetadataImage,
+    partition: &PartitionRegistration,
+    bypass: &BypassLinks,
+) -> bool {
+    let stays = |id: &i32| !bypass.demoted.contains(id);
+    // With a short `replica.lag.time.max.ms`, the leader has already moved its followers to the ELR.
+    let candidates = if partition.isr.iter().any(stays) {
+        &partition.isr
+    } else {
+        &partition.eligible_leader_replicas
+    };
+    candidates.iter().any(|id| stays(id) && leadership::may_lead(image, partition, *id, None))
+}

@@ -1,0 +1,211 @@
+//! Partial network faults that leave a connected majority, with default timeouts on brokers and clients.
+//!
+//! Clients reach every node throughout. Each test prints the longest stall of its clients (`--nocapture`).
+
+mod clients;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::metadata::MetadataResponsePartition;
+use protocol_codec::messages::{find_coordinator, heartbeat, metadata, produce};
+use protocol_codec::records::BatchBuilder;
+use tests::client::Client;
+use tests::cluster::{Cluster, NODES, wait_until};
+use tests::coordinator::{OF_GROUP, OF_TRANSACTION, wait_for_coordinator};
+use tests::metrics;
+use tests::network::{Network, host};
+use tests::topics::create_topic_on;
+use tests::transactions::{Producer, produce_request};
+
+use super::others;
+use clients::DefaultClients;
+
+const TOPIC: &str = "replicated";
+const PRODUCE_VERSION: i16 = 9;
+
+/// Longer than any recovery in these tests, and shorter than the default `replica.lag.time.max.ms`.
+const PRODUCE_TIMEOUT_MS: i32 = 25_000;
+
+/// Starts a cluster on its own network. Returns `None` without the privileges for that.
+fn start(properties: &[(&str, &str)]) -> Option<Cluster> {
+    let common = [
+        ("barnabas.http.listeners", "http://:9644"),
+        ("offsets.topic.num.partitions", "3"),
+        ("transaction.state.log.num.partitions", "3"),
+    ];
+    let network = Network::enter(NODES.len())?;
+    let mut cluster = Cluster::on(Some(network), &[&common[..], properties].concat());
+    cluster.start_all();
+    cluster.wait_until_whole();
+    Some(cluster)
+}
+
+/// Creates the topic with `leader` as its preferred leader, and starts clients that use `coordinator`.
+fn start_clients(cluster: &Cluster, leader: i32, coordinator: i32) -> DefaultClients {
+    let mut client = Client::connect(&cluster.bootstrap_of(leader));
+    create_topic_on(&mut client, TOPIC, &[vec![leader], others(leader)].concat());
+    let [group, transactional_id] =
+        [OF_GROUP, OF_TRANSACTION].map(|kind| key_coordinated_by(cluster, kind, coordinator));
+    cluster.wait_until_whole();
+    // With one bootstrap server, the clients start without a connection to any other broker.
+    DefaultClients::start(&cluster.bootstrap_of(leader), TOPIC, &group, &transactional_id)
+}
+
+fn key_coordinated_by(cluster: &Cluster, key_type: i8, node: i32) -> String {
+    let mut client = Client::connect(&cluster.bootstrap_of(node));
+    wait_for_coordinator(&mut client, key_type, "any");
+    let coordinator_keys = (0..30).map(|number| format!("key-{number}").as_str().into()).collect();
+    let request = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };
+    let response = client.call(4, &request);
+    let found = response.coordinators.iter().find(|found| found.node_id == node);
+    found.expect("each node leads a partition of the internal topic").key.to_string()
+}
+
+/// Returns the state of the topic's partition according to one node.
+fn partition(cluster: &Cluster, node: i32) -> MetadataResponsePartition {
+    wait_until("a Metadata response", || cluster.metadata(node, Some(TOPIC)))
+        .topics
+        .remove(0)
+        .partitions
+        .remove(0)
+}
+
+fn wait_for_leader(cluster: &Cluster, node: i32, is_expected: impl Fn(i32) -> bool) {
+    wait_until("the expected leader", || {
+        is_expected(partition(cluster, node).leader_id).then_some(())
+    });
+}
+
+fn send_record(client: &mut Client, topic: &str) {
+    let request = produce_request(BatchBuilder::new(), (topic, &[0]), &[(0, b"raw".to_vec())]);
+    let request = produce::Request { acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, ..request };
+    client.send(PRODUCE_VERSION, &request);
+}
+
+fn produce_result(client: &mut Client) -> ErrorCode {
+    let response = client.receive::<produce::Request>(PRODUCE_VERSION).expect("a response");
+    ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
+}
+
+/// Writes one record with `acks=all` to a node.
+fn produce_to(cluster: &Cluster, node: i32, topic: &str) -> ErrorCode {
+    let mut client = Client::connect(&cluster.bootstrap_of(node));
+    send_record(&mut client, topic);
+    produce_result(&mut client)
+}
+
+fn wait_for_metric(node: i32, name: &str, expected: f64) {
+    wait_until(&format!("{name} is {expected} on node {node}"), || {
+        let text = metrics::scrape(&format!("{}:9644", host(node)));
+        (metrics::value(&text, name) == Some(expected)).then_some(())
+    });
+}
+
+#[test]
+fn an_isolated_active_controller_redirects_its_clients() {
+    let Some(cluster) = start(&[]) else { return };
+    let node = cluster.active_controller(-1);
+    let mut client = Client::connect(&cluster.bootstrap_of(node));
+    create_topic_on(&mut client, "single", &[node]);
+    let clients = start_clients(&cluster, node, node);
+    let group_id = key_coordinated_by(&cluster, OF_GROUP, node).as_str().into();
+    let transactional = Producer::nobody(&key_coordinated_by(&cluster, OF_TRANSACTION, node));
+
+    cluster.network().isolate(node);
+    send_record(&mut client, TOPIC);
+    assert_eq!(produce_result(&mut client), ErrorCode::NotLeaderOrFollower, "a pending produce");
+    wait_for_metric(node, "barnabas_broker_isolated", 1.0);
+    clients.wait_for_progress();
+
+    assert_eq!(produce_to(&cluster, node, TOPIC), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(produce_to(&cluster, node, "single"), ErrorCode::None);
+    let not_coordinator = ErrorCode::NotCoordinator.code();
+    let heartbeat = heartbeat::Request { group_id, ..Default::default() };
+    assert_eq!(client.call(4, &heartbeat).error_code, not_coordinator);
+    assert_eq!(transactional.init(&mut client, 4).err(), Some(not_coordinator));
+    assert_eq!(partition(&cluster, node).leader_id, -1);
+    let _ = client.call(12, &metadata::Request::default());
+    assert!(client.receive_bare().is_none(), "the connection is closed after a Metadata response");
+
+    cluster.network().mend(node);
+    wait_for_metric(node, "barnabas_broker_isolated", 0.0);
+    cluster.wait_until_whole();
+    clients.wait_for_progress();
+    clients.finish("isolated active controller");
+}
+
+#[test]
+fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
+    let Some(cluster) = start(&[]) else { return };
+    let controller = cluster.active_controller(-1);
+    let leader = others(controller)[0];
+    let clients = start_clients(&cluster, leader, leader);
+
+    cluster.network().block_listener(leader, cluster.controller_of(controller));
+    cluster.network().block_listener(controller, cluster.controller_of(leader));
+    wait_for_leader(&cluster, controller, |now| now != leader);
+    wait_until("the old leader rejects writes", || {
+        let code = produce_to(&cluster, leader, TOPIC);
+        assert_ne!(code, ErrorCode::RequestTimedOut);
+        (code == ErrorCode::NotLeaderOrFollower).then_some(())
+    });
+    clients.wait_for_progress();
+    clients.finish("leader without the active controller");
+}
+
+#[test]
+fn a_leader_that_no_follower_reaches_hands_over_until_the_fault_ends() {
+    let Some(cluster) = start(&[("leader.imbalance.check.interval.seconds", "1")]) else { return };
+    let (leader, followers) = (1, others(1));
+    let clients = start_clients(&cluster, leader, leader);
+
+    for follower in &followers {
+        cluster.network().block_listener(*follower, &cluster.bootstrap_of(leader));
+    }
+    assert_eq!(produce_to(&cluster, leader, TOPIC), ErrorCode::NotLeaderOrFollower);
+    wait_for_leader(&cluster, leader, |now| followers.contains(&now));
+    wait_for_metric(followers[0], "barnabas_unreachable_brokers", 1.0);
+    let epoch = partition(&cluster, leader).leader_epoch;
+    // The old leader can still fetch, so it rejoins the ISR and is a candidate for preferred leader election.
+    cluster.wait_until_whole();
+    // Each round takes at least 50 ms, so these span more than one election interval.
+    (0..25).for_each(|_| clients.wait_for_progress());
+    assert_eq!(partition(&cluster, leader).leader_epoch, epoch, "leadership moved again");
+
+    followers.iter().for_each(|follower| cluster.network().mend(*follower));
+    wait_for_leader(&cluster, leader, |now| now == leader);
+    clients.wait_for_progress();
+    clients.finish("unreachable leader");
+}
+
+#[test]
+fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
+    let Some(cluster) = start(&[]) else { return };
+    let (leader, follower) = (1, 2);
+    let clients = start_clients(&cluster, leader, follower);
+
+    for other in others(follower) {
+        cluster.network().block_listener(follower, &cluster.bootstrap_of(other));
+    }
+    assert_eq!(produce_to(&cluster, leader, TOPIC), ErrorCode::None);
+    clients.wait_for_progress();
+    let state = partition(&cluster, leader);
+    assert_eq!((state.leader_id, state.isr_nodes), (leader, others(follower)));
+
+    cluster.network().mend(follower);
+    cluster.wait_until_whole();
+    clients.finish("follower that cannot fetch");
+}
+
+/// The transaction coordinator on one end of the link has to write markers to the leader on the other end.
+#[test]
+fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
+    let Some(cluster) = start(&[]) else { return };
+    let ends = others(cluster.active_controller(-1));
+    let (leader, coordinator) = (ends[0], ends[1]);
+    let clients = start_clients(&cluster, leader, coordinator);
+
+    cluster.network().silence(leader, coordinator);
+    assert_ne!(produce_to(&cluster, leader, TOPIC), ErrorCode::RequestTimedOut);
+    clients.wait_for_progress();
+    clients.finish("broken link between two nodes");
+}
