@@ -193,6 +193,11 @@ pub fn is_newly_formatted(fs: &dyn Fs, source: &Source) -> Result<bool, String> 
     Ok(formatted.is_some())
 }
 
+/// Returns whether `metadata_dir` holds Kafka's metadata log and none of ours.
+pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> bool {
+    has(fs, metadata_dir, KAFKA_METADATA_FOLDER) && !has(fs, metadata_dir, METADATA_FOLDER)
+}
+
 /// The SCRAM credentials that `kafka-storage.sh format --add-scram` has written, if nobody has run since. A node
 /// of several takes over nothing else: each was formatted by itself.
 ///

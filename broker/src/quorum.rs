@@ -26,6 +26,8 @@ pub struct Identity {
     me: Voter,
     /// The cluster that the directories or the configuration name, before it is found.
     expected: Option<Arc<str>>,
+    /// Whether the log directories held partitions at startup.
+    has_logs: bool,
     cluster_id: OnceLock<Arc<str>>,
     /// What its metadata say of the quorum.
     membership: ArcSwapOption<Membership>,
@@ -38,10 +40,17 @@ impl Identity {
         Self {
             me,
             expected,
+            has_logs: false,
             cluster_id: OnceLock::new(),
             membership: ArcSwapOption::empty(),
             addresses: Mutex::default(),
         }
+    }
+
+    /// Sets whether the log directories hold partitions.
+    #[must_use]
+    pub fn with_logs(self, has_logs: bool) -> Self {
+        Self { has_logs, ..self }
     }
 
     pub fn me(&self) -> Voter {
@@ -112,6 +121,6 @@ impl Identity {
     pub fn greeting(&self) -> Greeting {
         let member_of = self.membership.load_full().map(|known| Membership::clone(&known));
         let belongs_to = self.cluster_id().or(self.expected.as_ref()).cloned();
-        Greeting { from: self.me, belongs_to, member_of }
+        Greeting { from: self.me, belongs_to, member_of, has_logs: self.has_logs }
     }
 }

@@ -3,7 +3,8 @@
 //! It votes for nothing before it knows. Whoever has metadata is right: a node that comes back empty,
 //! or one that is new, becomes a new member there and is filled. Only when all listed voters have
 //! answered and none knows a cluster is there a new one; the lowest of them founds it, so that there
-//! is one founder, and the others find its cluster as they would find any.
+//! is one founder, and the others find its cluster as they would find any. No cluster is founded
+//! while a node has partition logs: they show that a cluster existed and that its metadata is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ pub struct Greeting {
     pub belongs_to: Option<Arc<str>>,
     /// What its metadata say of that cluster, if it has any.
     pub member_of: Option<Membership>,
+    /// Whether its log directories held partitions when it started.
+    pub has_logs: bool,
 }
 
 /// A cluster with its voters, as one node knows them.
@@ -40,6 +43,8 @@ pub struct Newcomer {
     pub cluster_id: Option<Arc<str>>,
     /// The id for a cluster that nobody has named: fresh randomness.
     pub new_cluster_id: Arc<str>,
+    /// Whether its log directories hold partitions.
+    pub has_logs: bool,
 }
 
 /// What a newcomer does next.
@@ -69,6 +74,11 @@ pub enum FormationError {
     TwoClusters { first: i32, second: i32 },
     #[error("another running node has the id {0} too")]
     Twin(i32),
+    #[error(
+        "node {0} has partition logs, but no controller has the cluster metadata. Mount or restore the \
+         metadata log directory of a controller, or empty all log directories to create a new cluster"
+    )]
+    MetadataMissing(i32),
 }
 
 impl Newcomer {
@@ -93,7 +103,14 @@ impl Newcomer {
             }
             return Ok(Formation::Join(first.1.clone()));
         }
-        Ok(self.found(greetings))
+        let formation = self.found(greetings);
+        let with_logs = greetings.values().find(|greeting| greeting.has_logs).map(|one| one.from);
+        match (with_logs.or(self.has_logs.then_some(self.me)), formation) {
+            (Some(node), Formation::Found(_) | Formation::WaitForFounder { .. }) => {
+                Err(FormationError::MetadataMissing(node.node_id))
+            }
+            (_, formation) => Ok(formation),
+        }
     }
 
     fn found(&self, greetings: &BTreeMap<i32, Greeting>) -> Formation {

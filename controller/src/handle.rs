@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use std::time::Duration;
 
@@ -209,6 +209,7 @@ pub(crate) struct Shared {
     rounds: AtomicU64,
     /// True while the raft thread is blocked and another node is the active controller.
     is_bypassed: watch::Sender<bool>,
+    pub(crate) was_restored: AtomicBool,
 }
 
 impl ControllerNode {
@@ -274,6 +275,7 @@ impl ControllerHandle {
             state: state_sender,
             rounds: AtomicU64::new(0),
             is_bypassed: watch::Sender::new(false),
+            was_restored: AtomicBool::new(false),
         });
         let (events, receiver) =
             driver::queue(COMMANDS_IN_FLIGHT_MAX + RECEIVED_MAX + OTHER_EVENTS_MAX);
@@ -362,6 +364,11 @@ impl ControllerHandle {
     /// Watches the controller's life: a broker whose controller has failed must stop too.
     pub fn state(&self) -> watch::Receiver<ControllerState> {
         self.state.clone()
+    }
+
+    /// Returns whether this node has found, since it started, that its metadata was restored from a backup.
+    pub fn was_restored(&self) -> bool {
+        self.shared.was_restored.load(Ordering::Acquire)
     }
 
     /// This node as a member of the quorum.

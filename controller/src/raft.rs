@@ -8,6 +8,7 @@
 //! - `conf_change`: who takes part, in raft's words.
 //! - [`message`]: what goes from node to node.
 //! - [`look`]: what a stopped node knows, for commands that change nothing.
+//! - `recovery`: how a voter rejoins after it was restored from a backup.
 //! - [`survivor`]: how one voter goes on when most are gone for good.
 
 mod conf_change;
@@ -22,6 +23,7 @@ pub mod message;
 pub mod node;
 mod node_error;
 mod propose;
+mod recovery;
 pub mod sled_store;
 pub mod snapshot;
 mod spreading;

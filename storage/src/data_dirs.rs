@@ -123,6 +123,12 @@ pub enum DataDirsError {
         metadata_dir.display()
     )]
     TopicsWithoutMetadata { dir: PathBuf, found: String, metadata_dir: PathBuf },
+    #[error(
+        "{} holds topics ({found}), but the cluster metadata is missing from {}. Mount the disk that holds the folder {METADATA_FOLDER}, or restore that folder from a backup. If this node is part of a cluster, list all controllers in controller.quorum.voters",
+        dir.display(),
+        metadata_dir.display()
+    )]
+    MetadataMissing { dir: PathBuf, found: String, metadata_dir: PathBuf },
     #[error("All log directories are offline: {reasons}")]
     AllOffline { reasons: String },
 }
@@ -149,7 +155,7 @@ struct Opened {
 pub enum MetadataHome {
     /// In these directories.
     Here,
-    /// On other nodes: this one is a broker and no controller, or new among several controllers.
+    /// On other nodes: this node is only a broker, or one of several controllers.
     Elsewhere,
 }
 
@@ -207,11 +213,20 @@ impl LockedDirs {
 
     /// Whether no node has run on these directories yet.
     fn is_new(&self) -> bool {
-        let formatted = |one: &Opened| one.dir == self.metadata_dir && one.meta.is_some();
         match self.metadata {
             MetadataHome::Here => !self.has_metadata(),
-            MetadataHome::Elsewhere => !self.opened.iter().any(formatted),
+            MetadataHome::Elsewhere => !self.is_metadata_dir_formatted(),
         }
+    }
+
+    /// Returns whether the metadata directory has a `meta.properties`.
+    pub fn is_metadata_dir_formatted(&self) -> bool {
+        self.opened.iter().any(|one| one.dir == self.metadata_dir && one.meta.is_some())
+    }
+
+    /// Returns whether any directory holds a partition.
+    pub fn has_logs(&self) -> bool {
+        self.opened.iter().any(|one| one.contents.a_partition.is_some())
     }
 
     /// Whether this node knows a cluster's metadata.

@@ -267,6 +267,12 @@ impl Cluster {
         self.member(id).node.data()
     }
 
+    /// Returns the working directory of a node. Its default log directory is `data` below it.
+    #[must_use]
+    pub fn directory_of(&self, id: i32) -> &Path {
+        self.member(id).node.scratch()
+    }
+
     /// Whether a node has a folder for the log of this partition.
     #[must_use]
     pub fn has_log(&self, id: i32, topic: &str, partition: i32) -> bool {

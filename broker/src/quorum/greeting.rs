@@ -64,6 +64,7 @@ fn encode(greeting: &Greeting) -> QuorumGreeting {
         cluster_id: greeting.belongs_to.as_deref().map(StrBytes::from),
         voters: member_of.map(|c| c.voters.iter().map(voter).collect()).unwrap_or_default(),
         controllers: Vec::new(),
+        has_logs: greeting.has_logs,
     }
 }
 
@@ -84,7 +85,7 @@ pub fn decode(greeting: &QuorumGreeting) -> Result<Greeting, GreetingError> {
     // Metadata always name the voters.
     let cluster_id = belongs_to.clone().filter(|_| !voters.is_empty());
     let member_of = cluster_id.map(|cluster_id| Membership { cluster_id, voters });
-    Ok(Greeting { from, belongs_to, member_of })
+    Ok(Greeting { from, belongs_to, member_of, has_logs: greeting.has_logs })
 }
 
 /// What a node answered that was greeted.
@@ -203,7 +204,10 @@ mod tests {
         let me = Voter { node_id: 2, directory_id: Uuid::ONE };
         let identity = Identity::new(me, Some("c".into()));
         let greeting = decode(&encode(&identity.greeting())).unwrap();
-        assert_eq!(greeting, Greeting { from: me, belongs_to: Some("c".into()), member_of: None });
+        assert_eq!(
+            greeting,
+            Greeting { from: me, belongs_to: Some("c".into()), member_of: None, has_logs: false }
+        );
 
         let of_other = Identity::new(me, None);
         assert_eq!(check_cluster(&greeting, &of_other), Ok(()));

@@ -299,7 +299,8 @@ impl Node {
             features: supported_features(),
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
-            previous_broker_epoch: self.stopped_epoch,
+            // The partition logs of a restored node are as old as its metadata.
+            previous_broker_epoch: self.stopped_epoch.filter(|_| !controller.was_restored()),
             replaces_epoch: None,
         };
         let heartbeat_ms = config.controller.broker_heartbeat_interval_ms;

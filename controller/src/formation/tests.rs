@@ -27,7 +27,8 @@ impl Machines {
         self.directories += 1;
         let directory_id = Uuid::from_bytes([self.directories; 16]);
         let from = Voter { node_id, directory_id };
-        self.by_id.insert(node_id, Greeting { from, belongs_to: None, member_of: None });
+        self.by_id
+            .insert(node_id, Greeting { from, belongs_to: None, member_of: None, has_logs: false });
     }
 
     /// What this one decides, after greeting all that are up.
@@ -37,6 +38,7 @@ impl Machines {
             listed: self.listed.clone(),
             cluster_id: None,
             new_cluster_id: format!("new-of-{node_id}").into(),
+            has_logs: self.by_id[&node_id].has_logs,
         };
         let answered = self.by_id.iter().filter(|(id, _)| self.up.contains(id));
         newcomer.decide(&answered.map(|(id, greeting)| (*id, greeting.clone())).collect())
@@ -179,6 +181,7 @@ fn what_does_not_belong_together_is_said() {
         listed: vec![1, 2, 3],
         cluster_id: Some("mine".into()),
         new_cluster_id: "new".into(),
+        has_logs: false,
     };
     let one = BTreeMap::from([(1, machines.by_id[&1].clone())]);
     assert_eq!(
@@ -217,4 +220,16 @@ fn who_is_not_listed_waits_for_those_who_are() {
     assert_eq!(machines.decide(1), Ok(Formation::Wait { missing: vec![3] }));
     assert_eq!(machines.start(3), None);
     assert_eq!(machines.clusters(), ["new-of-2"]);
+}
+
+#[test]
+fn no_cluster_is_founded_while_a_node_has_partition_logs() {
+    let mut machines = Machines::new();
+    machines.by_id.get_mut(&2).unwrap().has_logs = true;
+    machines.up = vec![1, 2];
+    assert_eq!(machines.decide(2), Ok(Formation::Wait { missing: vec![3] }));
+    machines.up.push(3);
+    for node_id in 1..=3 {
+        assert_eq!(machines.decide(node_id), Err(FormationError::MetadataMissing(2)));
+    }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -182,6 +183,7 @@ impl Driver {
         self.shared.count_round();
         self.send();
         self.shared.set_quorum(self.node.quorum_status());
+        self.shared.was_restored.store(self.node.was_restored(), Ordering::Release);
         self.publisher.publish(self.node.take_publication());
         self.snapshot_if_due()
     }

@@ -16,7 +16,7 @@ impl Node {
     /// Whether time matters: there are others who may fall silent, or somebody waits for them.
     pub fn needs_ticks(&self) -> bool {
         let others = || self.image.brokers.unfenced().any(|broker| broker.id != self.me().node_id);
-        !self.is_alone() || others() || self.is_waited_for()
+        !self.is_alone() || others() || self.is_waited_for() || self.is_recovering_sole_voter()
     }
 
     /// Begins to watch the brokers. Each gets a full session.

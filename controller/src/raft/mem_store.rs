@@ -14,7 +14,7 @@ pub struct MemStore {
     state: Arc<Mutex<State>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct State {
     hard_state: HardState,
     truncated: LogPosition,
@@ -22,6 +22,7 @@ struct State {
     snapshot: Option<(LogPosition, Vec<u8>)>,
     appends: usize,
     full: bool,
+    is_restored: bool,
 }
 
 impl MemStore {
@@ -32,6 +33,12 @@ impl MemStore {
     /// How many times something was appended: on a disk, each would be a sync.
     pub fn appends(&self) -> usize {
         self.state.lock().appends
+    }
+
+    /// Returns a copy that shares nothing with this store.
+    #[must_use]
+    pub fn backup(&self) -> Self {
+        MemStore { state: Arc::new(Mutex::new(self.state.lock().clone())) }
     }
 
     /// Makes the store say that its disk is full, or not any more.
@@ -128,6 +135,15 @@ impl RaftStore for MemStore {
         state.snapshot = Some((at, bytes.to_vec()));
         state.truncated = at;
         state.entries.clear();
+        Ok(())
+    }
+
+    fn is_restored(&self) -> bool {
+        self.state.lock().is_restored
+    }
+
+    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
+        self.state.lock().is_restored = is_restored;
         Ok(())
     }
 

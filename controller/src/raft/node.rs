@@ -23,6 +23,7 @@ use super::contacts::Contacts;
 use super::members::Wishes;
 use super::message;
 pub use super::node_error::NodeError;
+use super::recovery::{self, Recovery};
 use super::snapshot;
 use super::spreading::Spreading;
 use super::store::{self, RaftStorage, RaftStore, SnapshotWriter};
@@ -64,6 +65,7 @@ pub struct Node {
     pub(super) image: MetadataImage,
     pub(super) contacts: Contacts,
     pub(super) wishes: Wishes,
+    pub(super) recovery: Recovery,
     catch_up: CatchUp,
     /// The position of the image that was published last.
     published: LogPosition,
@@ -140,6 +142,7 @@ impl Node {
             pre_vote: true,
             ..raft::Config::default()
         };
+        let recovery = Recovery::new(store.is_restored());
         let storage = RaftStorage::new(store, &image.voters, image.last_applied.index);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&raft_config, storage, &logger)?;
@@ -150,6 +153,7 @@ impl Node {
             image,
             contacts: Contacts::default(),
             wishes: Wishes::default(),
+            recovery,
             catch_up: CatchUp::Behind,
             published: LogPosition::default(),
             answered: Vec::new(),
@@ -182,7 +186,7 @@ impl Node {
     /// Asks for the leadership now. A sole voter has it at once. Raft would give it to a node that knows
     /// of no voters, too.
     pub fn campaign(&mut self) -> Result<(), NodeError> {
-        if self.raw.raft.promotable() {
+        if self.raw.raft.promotable() && !self.is_recovering_sole_voter() {
             self.raw.campaign()?;
         }
         Ok(())
@@ -190,8 +194,11 @@ impl Node {
 
     /// Lets the time of one tick pass.
     pub fn tick(&mut self, now_ms: i64) {
-        self.raw.tick();
+        if !self.is_recovering_sole_voter() {
+            self.raw.tick();
+        }
         self.contacts.tick();
+        self.send_probes();
         self.tend_snapshots();
         self.tend_silent();
         self.fence_silent(now_ms);
@@ -207,6 +214,14 @@ impl Node {
     /// the sender tries again. So is one for another member: this node may have its address, or be
     /// the one that came in its place, and must not answer with what that one has promised.
     pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), NodeError> {
+        if message.term.cast_unsigned().saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
+            tracing::warn!(from, term = message.term, "Dropped a message of an impossible term");
+            return Ok(());
+        }
+        if recovery::is_recovery_message(&message) {
+            self.step_recovery(from, &message);
+            return Ok(());
+        }
         let message = match message::decode(message) {
             Ok(message) => message,
             Err(error) => {
@@ -216,10 +231,6 @@ impl Node {
         };
         if message.to != self.raw.raft.id {
             tracing::debug!(from, to = message.to, "dropped a raft message for another member");
-            return Ok(());
-        }
-        if message.term.saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
-            tracing::warn!(from, term = message.term, "Dropped a message of an impossible term");
             return Ok(());
         }
         self.contacts.heard(message.from, from);
@@ -232,10 +243,9 @@ impl Node {
             // Raft would find out that what is committed here is not, and panic.
             return Err(NodeError::Parted);
         }
-        let last = self.raw.raft.raft_log.last_index();
-        if message.get_msg_type() == MessageType::MsgHeartbeat && message.commit > last {
-            // The leader says no more than what this node has confirmed.
-            return Err(NodeError::Forgotten { confirmed: message.commit, last });
+        self.detect_lost_entries(&message)?;
+        if !self.recovery.may_receive(&message) {
+            return Ok(());
         }
         if let Err(error) = self.raw.step(message) {
             tracing::debug!(%error, "dropped a raft message");
@@ -278,6 +288,10 @@ impl Node {
                 self.process_ready()?;
             }
             check_cluster(&self.image, &self.config)?;
+            self.advance_recovery()?;
+            if self.raw.has_ready() {
+                continue;
+            }
             self.rebase_speculative();
             self.answer();
             self.become_ready(now_ms);
@@ -451,13 +465,15 @@ impl Node {
     /// would pass on what others have asked it; they ask the new one themselves.
     pub fn take_messages(&mut self) -> Vec<(i32, RaftMessage)> {
         let outgoing = std::mem::take(&mut self.outgoing);
+        let probes = self.recovery.take_messages();
         let members = &self.image.voters;
         let addressed = |message: Message| {
             let node_id = self.contacts.node_id(message.to, members)?;
-            Some((node_id, message::encode(message)))
+            Some((node_id, message::encode(self.with_commit_term(message))))
         };
         let own = outgoing.into_iter().filter(|message| message.from == self.raw.raft.id);
-        own.filter_map(addressed).collect()
+        let allowed = own.filter(|message| self.recovery.may_send(message));
+        allowed.filter_map(addressed).chain(probes).collect()
     }
 
     /// What is replayed after this entry of somebody who follows, and is replayed here too: as much as

@@ -20,12 +20,6 @@ pub enum NodeError {
     Record { index: u64, source: RecordError },
     #[error("entry {index} of the metadata log contradicts what came before it: {source}")]
     Apply { index: u64, source: ApplyError },
-    #[error(
-        "this node has confirmed the metadata log up to entry {confirmed}, but its log ends at entry \
-         {last}: the metadata was lost and its directory kept its id. Remove the line directory.id from \
-         the directory's meta.properties, so that the node comes back as a new member"
-    )]
-    Forgotten { confirmed: u64, last: u64 },
     /// It has heard of what is no part of the cluster's metadata any more, or was never.
     #[error(
         "the cluster has gone on without metadata that this node knows: 'barnabas storage only-voter' was \
@@ -44,13 +38,13 @@ pub enum NodeError {
     Feature { name: Arc<str>, level: i16, supported: i16 },
 }
 
-/// What helps where the metadata is damaged and no other node has it. Among several controllers an old
-/// copy would forget what this one has promised to the others.
+/// The fix for a damaged metadata store.
 const DAMAGED_METADATA_REMEDY: &str = "where this node is the only controller, \
     restore the whole folder __cluster_metadata-1 from a copy that was made while the node was stopped, \
     and stop the brokers that are no controllers meanwhile. What was changed since then of topics, \
     settings and their like is lost, and no record. Without a copy the topics cannot be served any more: \
-    'barnabas log dump --records' shows what they hold";
+    'barnabas log dump --records' shows what they hold. In a cluster with several controllers, remove \
+    the folder __cluster_metadata-1 instead: the node then fetches the metadata from the others";
 
 impl NodeError {
     /// Whether what is stored is not what was written.
@@ -64,7 +58,6 @@ impl NodeError {
             Self::Snapshot(error) => !matches!(error, SnapshotError::NewerFormat(_)),
             Self::Store(StoreError::Io { .. } | StoreError::NewerFormat { .. })
             | Self::Raft(_)
-            | Self::Forgotten { .. }
             | Self::Parted
             | Self::ClusterId { .. }
             | Self::Feature { .. } => false,

@@ -5,6 +5,7 @@
 //!     raft/                                sled: conf, db, blobs
 //!     00000000000000000042-0000000003.checkpoint    snapshot of index 42, term 3
 //!     durable                              the last entry that is known to be durable
+//!     origin                               detects that this folder is a copy
 //!     reserve                              space for a start, and for what frees space, on a full disk
 //! ```
 //!
@@ -36,6 +37,7 @@ use super::{snapshot, store};
 use crate::image::LogPosition;
 
 pub(crate) mod files;
+mod origin;
 mod values;
 
 use self::files::{DurableMark, SnapshotFiles, sync_dir};
@@ -81,6 +83,7 @@ pub struct SledStore {
     snapshots: Arc<SnapshotFiles>,
     durable: DurableMark,
     has_reserve: bool,
+    is_restored: bool,
 }
 
 impl SledStore {
@@ -126,6 +129,7 @@ impl SledStore {
             snapshots,
             durable,
             has_reserve: false,
+            is_restored: false,
         };
         let nothing_yet = store.durable.at().index == 0
             && store.snapshots.newest().is_none()
@@ -135,6 +139,7 @@ impl SledStore {
         } else {
             store.load()?;
         }
+        store.is_restored = origin::is_restored(&store.path)?;
         store.has_reserve = files::fill_reserve(&store.path);
         Ok(store)
     }
@@ -429,6 +434,16 @@ impl RaftStore for SledStore {
         self.snapshots.write(at, bytes)?;
         self.replace_log_by(at)?;
         self.snapshots.remove_older()
+    }
+
+    fn is_restored(&self) -> bool {
+        self.is_restored
+    }
+
+    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
+        origin::set_restored(&self.path, is_restored)?;
+        self.is_restored = is_restored;
+        Ok(())
     }
 
     fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool {

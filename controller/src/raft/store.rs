@@ -87,6 +87,12 @@ pub trait RaftStore: Send + std::fmt::Debug {
     /// Makes a snapshot that the leader sent the whole state: no entry is left. Durable on return.
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError>;
 
+    /// Returns whether this store may be an old copy that lacks votes or acknowledged entries.
+    fn is_restored(&self) -> bool;
+
+    /// Sets what [`RaftStore::is_restored`] returns. Durable on return.
+    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError>;
+
     /// Whether the disk has room for this many more bytes and something to spare. What may use the
     /// reserve has room for longer.
     fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool;

@@ -123,6 +123,7 @@ impl Survivor {
         let hard_state = HardState { term: at.term, vote: 0, ..hard_state };
         store.append(&[], Some(&hard_state)).map_err(NodeError::from)?;
         start::install(store, image, at)?;
+        store.set_restored(false).map_err(NodeError::from)?;
         Ok(())
     }
 

@@ -8,6 +8,7 @@ mod drivers;
 mod liveness;
 mod members;
 mod restart;
+mod restored;
 mod simulation;
 mod sole;
 mod three;

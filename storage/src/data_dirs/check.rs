@@ -103,16 +103,18 @@ pub(super) fn not_formatted_over(
     let has_metadata =
         opened.iter().any(|one| one.dir == metadata_dir && one.contents.has_metadata);
     let any_formatted = opened.iter().any(|one| one.meta.is_some() && log_dirs.contains(&one.dir));
+    // Other nodes can refill replaced log directories. A single node would lose its records.
+    let lacks_log_dirs = metadata == MetadataHome::Here && has_metadata && !any_formatted;
     for one in opened {
         if one.meta.is_none()
             && let Some(found) = &one.contents.a_foreign_name
             // Metadata without any log directory gets its own sentence below.
-            && !(one.dir == metadata_dir && has_metadata && !any_formatted)
+            && !(one.dir == metadata_dir && lacks_log_dirs)
         {
             return Err(DataDirsError::NotEmpty { dir: one.dir.clone(), found: found.clone() });
         }
     }
-    if has_metadata && !any_formatted {
+    if lacks_log_dirs {
         return Err(DataDirsError::MetadataWithoutLogDirs { dir: metadata_dir.to_owned() });
     }
     if has_metadata {
@@ -129,10 +131,12 @@ pub(super) fn not_formatted_over(
             MetadataHome::Elsewhere => partition.filter(|_| has_kafkas),
         };
         if let Some(found) = found {
-            return Err(DataDirsError::TopicsWithoutMetadata {
-                dir: one.dir.clone(),
-                found: found.to_owned(),
-                metadata_dir: metadata_dir.to_owned(),
+            let (dir, found) = (one.dir.clone(), found.to_owned());
+            let metadata_dir = metadata_dir.to_owned();
+            return Err(if has_kafkas {
+                DataDirsError::TopicsWithoutMetadata { dir, found, metadata_dir }
+            } else {
+                DataDirsError::MetadataMissing { dir, found, metadata_dir }
             });
         }
     }

@@ -189,7 +189,8 @@ fn data_and_metadata_go_together() {
     drop(open(&fs, &[A]).unwrap());
     make_dir(&fs, "/a/orders-0");
     assert!(
-        message(open(&fs, &[A])).starts_with("/a holds topics (orders-0) that no metadata in /a")
+        message(open(&fs, &[A]))
+            .starts_with("/a holds topics (orders-0), but the cluster metadata is missing")
     );
     fs.remove_dir_all(Path::new("/a/orders-0")).unwrap();
     make_dir(&fs, "/a/__cluster_metadata-0");

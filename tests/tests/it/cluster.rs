@@ -14,6 +14,7 @@ mod latest;
 mod losses;
 mod moved;
 mod network_faults;
+mod rejoin;
 mod roles;
 mod status;
 mod strangers;

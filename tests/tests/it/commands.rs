@@ -18,14 +18,14 @@ use tests::environment::barnabas_binary;
 use tests::tool::{Answer, output_of};
 
 /// Runs `barnabas` on the cluster behind an address. Nobody is there to be asked.
-fn ask(bootstrap: &str, words: &str) -> Answer {
+pub(crate) fn ask(bootstrap: &str, words: &str) -> Answer {
     let mut command = Command::new(barnabas_binary());
     output_of(command.args(words.split_whitespace()).args(["-b", bootstrap]), "")
 }
 
 /// Repeats a question until the answer has this in it: not every broker has heard at once of a change, or of a new
 /// member.
-fn ask_until(bootstrap: &str, words: &str, text: &str) -> String {
+pub(crate) fn ask_until(bootstrap: &str, words: &str, text: &str) -> String {
     wait_until(&format!("{text} in what {words} says"), || {
         Some(ask(bootstrap, words).stdout).filter(|said| said.contains(text))
     })

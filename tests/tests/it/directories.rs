@@ -284,3 +284,15 @@ fn every_file_is_on_the_page_of_files() {
     names.retain(|name| !page.contains(&format!("`{name}`")));
     assert_eq!(names, BTreeSet::new(), "docs/FILES.md does not speak of these");
 }
+
+#[test]
+fn a_single_node_without_its_metadata_refuses_to_start() {
+    let (node, in_b) = filled();
+    fs::remove_dir_all(node.scratch().join("a")).expect("the node has stopped");
+    let mut broker = node.launch();
+    assert!(!broker.process().wait_for_end().success());
+    let output = broker.process().output();
+    assert!(output.contains("restore that folder from a backup"), "{output}");
+    assert!(!output.contains("storage import"), "{output}");
+    assert_eq!(folders(&node.scratch().join("b")), in_b);
+}

@@ -33,7 +33,9 @@ fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataHome, Str
     // Each node of a cluster was formatted by itself. Who took that over alone would be a cluster of his
     // own, beside the others' with the same id.
     let is_new = import::is_newly_formatted(fs, &source)?;
-    Ok(if is_new { MetadataHome::Elsewhere } else { MetadataHome::Here })
+    // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
+    let needs_import = !is_new && import::is_pending(fs, &config.controller.metadata_log_dir);
+    Ok(if needs_import { MetadataHome::Here } else { MetadataHome::Elsewhere })
 }
 
 /// Formats what is new, for the cluster that this node has found if it had to look for one.

@@ -8,6 +8,7 @@ use controller::image::controllers::ControllerEndpoint;
 use controller::publisher::Listener as MetadataListener;
 use controller::raft::node::NodeError;
 use controller::raft::sled_store::SledStore;
+use controller::raft::store::{RaftStore as _, StoreError};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
 use storage::fs::{Fs, RealFs};
 use storage::{DataDirs, LockedDirs};
@@ -42,6 +43,8 @@ enum Part {
     Founder(Vec<Voter>),
     /// It has metadata, or will be filled.
     Member,
+    /// It has the directory ID of a voter but no metadata, so it may have lost votes and entries.
+    EmptyVoter,
     /// It is a broker and no controller, and hears from these what has been decided.
     Observer { voters: Vec<Voter> },
 }
@@ -63,7 +66,7 @@ impl Quorum {
         let directory_id = locked.metadata_directory_id(fs)?;
         let me = Voter { node_id: config.node_id, directory_id };
         let expected: Option<Arc<str>> = locked.cluster_id().map(Into::into);
-        let identity = Arc::new(Identity::new(me, expected.clone()));
+        let identity = Arc::new(Identity::new(me, expected.clone()).with_logs(locked.has_logs()));
         let is_controller = config.roles.is_controller();
         let known = if is_controller && locked.has_metadata() {
             membership(&config.controller.metadata_log_dir, me)?
@@ -85,6 +88,7 @@ impl Quorum {
                 listed: Vec::new(),
                 cluster_id: expected,
                 new_cluster_id: random.to_string().into(),
+                has_logs: locked.has_logs(),
             };
             match find_cluster(newcomer, &identity, &peers, listeners, authorizer).await {
                 Formation::Found(Membership { cluster_id, voters }) => {
@@ -97,6 +101,8 @@ impl Quorum {
                     identity.belong_to(cluster_id);
                     if !is_controller {
                         part = Part::Observer { voters };
+                    } else if voters.contains(&me) && locked.is_metadata_dir_formatted() {
+                        part = Part::EmptyVoter;
                     }
                 }
                 Formation::Wait { .. } | Formation::WaitForFounder { .. } => {}
@@ -137,7 +143,7 @@ impl Quorum {
         };
         let founders = match &self.part {
             Part::Founder(voters) => voters.clone(),
-            Part::Member | Part::Observer { .. } => Vec::new(),
+            Part::Member | Part::EmptyVoter | Part::Observer { .. } => Vec::new(),
         };
         let settings = config.load();
         let given = settings.controller.metadata_log_max_record_bytes_between_snapshots;
@@ -158,7 +164,10 @@ impl Quorum {
         if let Part::Observer { .. } = self.part {
             return Ok(ControllerNode::observe(config_of_controller, listener, peers)?);
         }
-        let store = open_store(metadata_dir)?;
+        let mut store = open_store(metadata_dir)?;
+        if let Part::EmptyVoter = self.part {
+            store.set_restored(true).map_err(store_error)?;
+        }
         let rules = config.clone();
         let controller =
             ControllerNode::start(config_of_controller, Box::new(store), rules, listener, peers)?;
@@ -176,7 +185,7 @@ impl Quorum {
         let mut listed = self.peers.as_ref().map(|peers| peers.listed()).unwrap_or_default();
         let known = match &self.part {
             Part::Observer { voters } => voters.clone(),
-            Part::Founder(_) | Part::Member => {
+            Part::Founder(_) | Part::Member | Part::EmptyVoter => {
                 // A controller shall vote wherever it is listed, if the others agree.
                 listed.push(self.identity.me().node_id);
                 let member_of = self.identity.greeting().member_of;
@@ -232,8 +241,11 @@ fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
 }
 
 fn open_store(metadata_dir: &Path) -> Result<SledStore, StartError> {
-    let opened = SledStore::open(metadata_dir);
-    Ok(opened.map_err(|error| controller::StartError::Node(NodeError::from(error)))?)
+    SledStore::open(metadata_dir).map_err(store_error)
+}
+
+fn store_error(error: StoreError) -> StartError {
+    controller::StartError::Node(NodeError::from(error)).into()
 }
 
 fn membership(metadata_dir: &Path, me: Voter) -> Result<Option<Membership>, StartError> {

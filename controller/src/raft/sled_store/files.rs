@@ -18,7 +18,7 @@ use crate::raft::store::{SnapshotWriter, StoreError};
 const SNAPSHOT_SUFFIX: &str = ".checkpoint";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
-const DURABLE_MARK: &str = "durable";
+pub(super) const DURABLE_MARK: &str = "durable";
 const MARK_SIZE: usize = 8 + 8 + 4;
 
 /// Held so that a store can be opened, and the topics of a full disk deleted, when nothing is left.

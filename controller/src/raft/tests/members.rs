@@ -14,7 +14,7 @@ use crate::membership::VoterChange;
 use crate::raft::node::NodeError;
 
 /// Three new machines, of which the first founds the cluster.
-fn three() -> World {
+pub(super) fn three() -> World {
     let mut world = World::new(1);
     let voters = (1..=3).map(|node_id| world.add(node_id)).collect();
     world.start(1, voters);
@@ -25,7 +25,7 @@ fn three() -> World {
     world
 }
 
-fn ready_leader(world: &mut World) -> i32 {
+pub(super) fn ready_leader(world: &mut World) -> i32 {
     world.run_until("a leader", |world| world.leader().is_some());
     world.leader().unwrap()
 }
@@ -310,18 +310,6 @@ fn a_snapshot_that_got_lost_is_sent_again() {
     world.start(3, Vec::new());
     world.run_until("three voters", World::is_whole);
     assert_eq!(world.lost_snapshots, 0);
-}
-
-/// Its id says that it is the member who confirmed them; raft would panic.
-#[test]
-fn a_node_that_forgot_what_it_confirmed_stops_with_a_sentence() {
-    let mut world = three();
-    let forgetful = ready_leader(&mut world) % 3 + 1;
-    world.kill(forgetful);
-    world.forget(forgetful);
-    world.start(forgetful, Vec::new());
-    world.run_until("its end", |world| world.ended.contains_key(&forgetful));
-    assert!(matches!(world.ended[&forgetful], NodeError::Forgotten { last: 0, .. }));
 }
 
 #[test]

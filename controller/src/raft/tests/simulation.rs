@@ -1,4 +1,4 @@
-//! Random fates: delays, losses, partitions, kills and lost disks, all at once, then peace. Every moment
+//! Random fates: delays, losses, partitions, kills, lost and restored disks, all at once, then peace. Every moment
 //! is checked (see [`super::world`]); in the end the cluster is whole and has all that was answered.
 //!
 //! `BARNABAS_SEED=<number>` runs one fate, `BARNABAS_LONG=1` many more.
@@ -35,6 +35,7 @@ fn may_lose_disk(world: &World) -> bool {
     // What only the founder has, nobody has agreed on.
     let is_founded = newest.last_applied.index > 1;
     is_founded
+        && !world.is_recovering()
         && voters.outgoing.is_empty()
         && voters.voters.len() == 3
         && voters.voters.iter().copied().all(is_there)
@@ -44,7 +45,7 @@ fn strike(world: &mut World) {
     let node_id = i32::try_from(world.fate.below(3)).unwrap() + 1;
     let other = node_id % 3 + 1;
     let runs = world.machines[&node_id].node.is_some();
-    match world.fate.below(8) {
+    match world.fate.below(10) {
         0 | 1 if runs => {
             world.kill(node_id);
             if world.fate.one_in(2) {
@@ -68,6 +69,8 @@ fn strike(world: &mut World) {
             world.loss = world.fate.below(20);
             world.delay_max = 1 + world.fate.below(12);
         }
+        7 if may_lose_disk(world) => world.back_up(node_id),
+        8 if may_lose_disk(world) => world.restore(node_id, true),
         _ if !runs => world.start(node_id, Vec::new()),
         _ => {}
     }

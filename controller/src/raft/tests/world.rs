@@ -54,6 +54,7 @@ impl Fate {
 pub(super) struct Machine {
     pub(super) me: Voter,
     store: MemStore,
+    backup: Option<MemStore>,
     pub(super) node: Option<Node>,
     /// The last entry whose image was compared with those of others.
     checked: LogPosition,
@@ -116,7 +117,13 @@ impl World {
         let me = Voter { node_id, directory_id: Uuid::from_bytes([self.lives; 16]) };
         self.machines.insert(
             node_id,
-            Machine { me, store: MemStore::new(), node: None, checked: LogPosition::default() },
+            Machine {
+                me,
+                store: MemStore::new(),
+                backup: None,
+                node: None,
+                checked: LogPosition::default(),
+            },
         );
         me
     }
@@ -128,6 +135,29 @@ impl World {
     /// Takes the metadata from a machine and leaves it the id of its directory.
     pub(super) fn forget(&mut self, node_id: i32) {
         self.machines.get_mut(&node_id).unwrap().store = MemStore::new();
+    }
+
+    /// Takes a backup of the store of a machine.
+    pub(super) fn back_up(&mut self, node_id: i32) {
+        let machine = self.machines.get_mut(&node_id).unwrap();
+        machine.backup = Some(machine.store.backup());
+    }
+
+    /// Restarts a machine from its backup, if it has one. The store detects a copy of its files, but not
+    /// a snapshot of its volume.
+    pub(super) fn restore(&mut self, node_id: i32, is_file_copy: bool) {
+        let machine = self.machines.get_mut(&node_id).unwrap();
+        let Some(backup) = &machine.backup else { return };
+        machine.store = backup.backup();
+        if is_file_copy {
+            machine.store.set_restored(true).unwrap();
+        }
+        self.start(node_id, Vec::new());
+    }
+
+    /// Returns whether any machine has not finished its recovery from a backup.
+    pub(super) fn is_recovering(&self) -> bool {
+        self.machines.values().any(|machine| machine.store.is_restored())
     }
 
     /// Has a stopped machine go on alone. What the others had before counts no more.

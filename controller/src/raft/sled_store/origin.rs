@@ -1,0 +1,52 @@
+//! The file `origin`, which detects that the store is a copy.
+//!
+//! It holds the creation time of the file `durable`, or its inode number on file systems that keep no
+//! creation time. No backup tool can restore either. A snapshot of a whole volume keeps both and is not
+//! detected here.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use super::files::{DURABLE_MARK, io};
+use crate::raft::store::StoreError;
+
+const ORIGIN: &str = "origin";
+const FORMAT: u8 = 1;
+
+/// Matches no file, so the store counts as restored until `origin` is written again.
+const RESTORED: u128 = u128::MAX;
+
+/// Returns whether the store in `dir` is a copy or was marked as restored. Creates a missing file.
+pub(super) fn is_restored(dir: &Path) -> Result<bool, StoreError> {
+    let path = dir.join(ORIGIN);
+    match fs::read(&path) {
+        Ok(stored) if !stored.is_empty() => Ok(stored != content(identity(dir)?)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
+        Ok(_) | Err(_) => set_restored(dir, false).map(|()| false),
+    }
+}
+
+/// Durably marks the store in `dir` as restored or as the original. The write is in place, so it works
+/// on a full disk, and a torn write reads as restored.
+pub(super) fn set_restored(dir: &Path, is_restored: bool) -> Result<(), StoreError> {
+    let path = dir.join(ORIGIN);
+    let content = content(if is_restored { RESTORED } else { identity(dir)? });
+    let file = File::options().write(true).create(true).truncate(false).open(&path);
+    file.and_then(|file| file.write_all_at(&content, 0).and_then(|()| file.sync_data()))
+        .map_err(io("write", &path))
+}
+
+fn content(identity: u128) -> Vec<u8> {
+    std::iter::once(FORMAT).chain(identity.to_le_bytes()).collect()
+}
+
+fn identity(dir: &Path) -> Result<u128, StoreError> {
+    let path = dir.join(DURABLE_MARK);
+    let metadata = fs::metadata(&path).map_err(io("stat", &path))?;
+    let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let created = created.filter(|since_epoch| !since_epoch.is_zero());
+    Ok(created.map_or(u128::from(metadata.ino()), |since_epoch| since_epoch.as_nanos()))
+}
