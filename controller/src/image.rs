@@ -141,6 +141,9 @@ impl MetadataImage {
         for broker in self.brokers.iter() {
             write(MetadataRecord::RegisterBroker((**broker).clone()));
         }
+        for topic_id in self.topics.deleted_ids() {
+            write(MetadataRecord::DeletedTopic { topic_id });
+        }
         for topic in self.topics.iter() {
             write(MetadataRecord::Topic { name: topic.name.clone(), topic_id: topic.id });
             for (partition_id, registration) in topic.numbered_partitions() {
@@ -206,6 +209,7 @@ impl MetadataImage {
                 let name = self.topics.remove_topic(topic_id)?;
                 self.configs.remove_all(&ConfigResource::topic(name));
             }
+            MetadataRecord::DeletedTopic { topic_id } => self.topics.remember_deleted(*topic_id),
             MetadataRecord::Partition { topic_id, partition_id, registration } => {
                 self.topics.set_partition(topic_id, *partition_id, registration.clone())?;
             }

@@ -39,6 +39,8 @@ pub enum MetadataRecord {
     Topic { name: Arc<str>, topic_id: Uuid },
     /// A topic, its partitions and its configs are gone.
     RemoveTopic { topic_id: Uuid },
+    /// A topic with this ID was deleted earlier. Appears only in snapshots.
+    DeletedTopic { topic_id: Uuid },
     /// A partition is as given, whether it existed before or not.
     Partition { topic_id: Uuid, partition_id: i32, registration: PartitionRegistration },
     /// Parts of a partition change; its partition epoch rises by one.

@@ -302,6 +302,13 @@ impl ReplicaManager {
         log_config: &TopicLogConfig<'_>,
         now_ms: i64,
     ) {
+        // Only what the metadata knew before this start can have been lost.
+        let is_start = delta.previous.last_applied.index == 0;
+        if is_start {
+            attempt("deleting the logs of deleted topics", || {
+                self.delete_logs_of_deleted_topics(image, now_ms);
+            });
+        }
         if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {
             return;
         }
@@ -319,8 +326,6 @@ impl ReplicaManager {
                 });
             });
         }
-        // Only what the metadata knew before this start can have been lost.
-        let is_start = delta.previous.last_applied.index == 0;
         let unassigned = self.unassigned_placement(is_start, image);
         let mut changes = Changes::default();
         for (id, partitions) in &delta.partitions_changed {
@@ -502,11 +507,11 @@ impl ReplicaManager {
             || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
         let created = match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
-                // The topic was deleted and created again while this broker was down.
+                // The metadata records no deletion of the old topic, so its records are kept.
                 match self.logs.set_aside(partition) {
                     Ok(path) => tracing::warn!(
                         %partition, %found, kept = ?path,
-                        "The folder belonged to a deleted topic of the same name and was set aside"
+                        "The folder belonged to an unknown topic of the same name and was set aside"
                     ),
                     Err(error) => tracing::error!(%partition, %error, "Folder cannot be set aside"),
                 }

@@ -253,3 +253,17 @@ fn access_and_quotas_can_be_taken_back() {
     let again = apply(&taken, LogPosition::default(), &[remove_acl]);
     assert_eq!(again, Err(ApplyError::UnknownAcl(id)));
 }
+
+#[test]
+fn the_newest_deleted_topic_ids_survive_a_snapshot() {
+    let id = |number: u128| Uuid::from_bytes((number + 2).to_be_bytes());
+    let mut image = MetadataImage::default();
+    for topic_id in (0..=10_000).map(id) {
+        image.replay(&MetadataRecord::Topic { name: "t".into(), topic_id }).unwrap();
+        assert!(!image.topics.was_deleted(&topic_id));
+        image.replay(&MetadataRecord::RemoveTopic { topic_id }).unwrap();
+    }
+    let image = crate::raft::snapshot::decode(&crate::raft::snapshot::encode(&image)).unwrap();
+    let deleted = [0, 1, 10_000, 10_001].map(|number| image.topics.was_deleted(&id(number)));
+    assert_eq!(deleted, [false, true, true, false]);
+}

@@ -26,6 +26,10 @@ pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::ZERO;
 /// The directory of a replica that its broker cannot find, though it may have had a log (KIP-858).
 pub const LOST_DIRECTORY: Uuid = Uuid::ONE;
 
+/// The number of deleted topic IDs that the image keeps, 16 bytes each. A broker that was down for more
+/// deletions than this keeps the logs of the oldest ones and logs a warning.
+const DELETED_IDS_MAX: usize = 10_000;
+
 /// All topics of the cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
@@ -34,6 +38,8 @@ pub struct TopicsImage {
     /// Names that hold '.' or '_', keyed by the form in which they collide.
     collisions: OrdSet<(Arc<str>, Arc<str>)>,
     partition_count: usize,
+    /// The IDs of the most recently deleted topics, oldest first.
+    deleted: Vector<Uuid>,
 }
 
 /// One topic.
@@ -156,6 +162,23 @@ impl TopicsImage {
         self.by_id.get(id)
     }
 
+    /// Returns whether the topic with this ID was deleted, as opposed to never known. Takes linear time
+    /// for an ID that no topic has.
+    pub fn was_deleted(&self, id: &Uuid) -> bool {
+        !self.by_id.contains_key(id) && self.deleted.contains(id)
+    }
+
+    pub(super) fn deleted_ids(&self) -> impl Iterator<Item = Uuid> {
+        self.deleted.iter().copied()
+    }
+
+    pub(super) fn remember_deleted(&mut self, id: Uuid) {
+        if self.deleted.len() == DELETED_IDS_MAX {
+            self.deleted.pop_front();
+        }
+        self.deleted.push_back(id);
+    }
+
     /// All topics in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
@@ -221,6 +244,7 @@ impl TopicsImage {
             self.collisions.remove(&(unify_collision_chars(&topic.name), topic.name.clone()));
         }
         self.partition_count -= topic.partitions.len();
+        self.remember_deleted(*id);
         Ok(topic.name.clone())
     }
 

@@ -60,7 +60,8 @@ const DELEGATION_TOKEN: u8 = 17;
 const REMOVE_DELEGATION_TOKEN: u8 = 18;
 const VOTERS: u8 = 19;
 const REGISTER_CONTROLLER: u8 = 20;
-const LAST_KIND: u8 = REGISTER_CONTROLLER;
+const DELETED_TOPIC: u8 = 21;
+const LAST_KIND: u8 = DELETED_TOPIC;
 
 /// Why an entry cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -179,8 +180,10 @@ fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, Reco
 }
 
 /// A release that knows no voters takes a node for the only one, so it may go back to one if it is.
+/// A release that skips `DeletedTopic` only keeps logs that it could delete.
 fn may_be_left_out(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::Voters(set) if set.members().count() == 1)
+        || matches!(record, MetadataRecord::DeletedTopic { .. })
 }
 
 fn kind_of(record: &MetadataRecord) -> u8 {
@@ -194,6 +197,7 @@ fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::BrokerRegistrationChange(_) => BROKER_REGISTRATION_CHANGE,
         MetadataRecord::Topic { .. } => TOPIC,
         MetadataRecord::RemoveTopic { .. } => REMOVE_TOPIC,
+        MetadataRecord::DeletedTopic { .. } => DELETED_TOPIC,
         MetadataRecord::Partition { .. } => PARTITION,
         MetadataRecord::PartitionChange(_) => PARTITION_CHANGE,
         MetadataRecord::Config { .. } => CONFIG,
@@ -240,7 +244,9 @@ fn encode_body(record: &MetadataRecord, w: &mut Writer<'_>) {
             w.string(name);
             w.uuid(topic_id);
         }
-        MetadataRecord::RemoveTopic { topic_id } => w.uuid(topic_id),
+        MetadataRecord::RemoveTopic { topic_id } | MetadataRecord::DeletedTopic { topic_id } => {
+            w.uuid(topic_id)
+        }
         MetadataRecord::Partition { topic_id, partition_id, registration } => {
             w.uuid(topic_id);
             w.i32(*partition_id);
@@ -301,6 +307,7 @@ fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, R
         }
         TOPIC => MetadataRecord::Topic { name: r.string()?, topic_id: r.uuid()? },
         REMOVE_TOPIC => MetadataRecord::RemoveTopic { topic_id: r.uuid()? },
+        DELETED_TOPIC => MetadataRecord::DeletedTopic { topic_id: r.uuid()? },
         PARTITION => MetadataRecord::Partition {
             topic_id: r.uuid()?,
             partition_id: r.i32()?,

@@ -5,6 +5,7 @@
 //! of everything that all clients were told.
 
 mod chaos;
+mod deleted_topics;
 mod fetching;
 mod full_disk;
 mod group;

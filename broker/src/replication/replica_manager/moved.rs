@@ -1,4 +1,4 @@
-//! Replicas that were moved to other brokers while this one was down.
+//! Replicas that were deleted or moved to other brokers while this one was down.
 
 use controller::MetadataImage;
 use protocol_codec::Uuid;
@@ -13,12 +13,28 @@ impl ReplicaManager {
         own.is_some_and(|own| !own.fenced && own.epoch == self.shared.epoch.get())
     }
 
+    /// Deletes the logs of topics that were deleted while this broker was down. Must be called on the
+    /// metadata publisher's thread, before logs are created whose topics may reuse the names.
+    ///
+    /// Only a recorded deletion of the topic ID counts. Stale or foreign metadata also lacks topics, but
+    /// never records their deletion.
+    pub(super) fn delete_logs_of_deleted_topics(&self, image: &MetadataImage, now_ms: i64) {
+        let is_deleted = |id: Option<Uuid>| id.is_some_and(|id| image.topics.was_deleted(&id));
+        for stray in self.logs.strays(|_, id| !is_deleted(id)) {
+            let partition = &stray.partition;
+            tracing::info!(%partition, "The topic was deleted while this broker was down");
+            self.delete_log(partition, now_ms);
+        }
+    }
+
     /// Deletes the logs of replicas that others have now, as a running broker does at once. To be called on
     /// the metadata publisher's thread, as all that makes logs, and not before [`Self::is_serving`]: the
     /// replica may have come back since. Logs of topics that the metadata does not know are kept: it may be
     /// the wrong one. So are all where the cluster has gone on once from what one voter knew: that may be
     /// older than the move by which this replica came here.
     pub fn delete_moved(&self, image: &MetadataImage, now_ms: i64) {
+        // The first image of a broker that is no controller may have been out of date.
+        self.delete_logs_of_deleted_topics(image, now_ms);
         let is_elsewhere = |partition: &TopicPartition, id: Option<Uuid>| {
             let topic = id.and_then(|id| image.topics.by_id(&id));
             let now = topic.and_then(|topic| topic.partition(partition.partition));

@@ -96,8 +96,8 @@ pub(super) fn mark_running(config: &BrokerConfig, broker_epoch: i64) {
     }
 }
 
-/// Says which logs belong to no topic: it was deleted while this broker was down, or the metadata is the
-/// wrong one. Replicas that were moved to other brokers are deleted once this one serves.
+/// Warns about logs of topics that the metadata neither has nor records as deleted: the metadata may be stale or
+/// foreign. Replicas that were moved to other brokers are deleted once this one serves.
 pub(super) fn report_strays(logs: &LogManager, broker: &Broker) {
     let image = broker.image();
     let is_known = |partition: &TopicPartition, id: Option<protocol_codec::Uuid>| {

@@ -194,8 +194,9 @@ fn controller() -> MetadataRecord {
 
 #[test]
 fn the_bytes_of_each_kind_stay_as_they_are() {
+    let deleted = MetadataRecord::DeletedTopic { topic_id: Uuid::from_bytes([0xAB; 16]) };
     let records =
-        [one_of_each(), one_of_each_about_access(), vec![voters(), controller()]].concat();
+        [one_of_each(), one_of_each_about_access(), vec![voters(), controller(), deleted]].concat();
     let mut actual = String::new();
     for record in &records {
         let mut bytes = Vec::new();
