@@ -23,6 +23,7 @@
 //! | [`links`] | how coordinators and the leaders of partitions reach each other |
 //! | [`http`] | metrics, health and the page, for browsers and scrapers |
 //! | [`import`] | taking over the data of a stopped Apache Kafka node |
+//! | `internal_topics` | warnings about internal topics with too few replicas |
 //! | [`quorum`] | the way to the other nodes of the metadata quorum |
 //! | [`run`] | one node from start to stop |
 //! | [`security`], [`quota`] | who may do what, and what it costs: asked by the wrapper |
@@ -59,6 +60,7 @@ pub mod group;
 pub mod handlers;
 pub mod http;
 pub mod import;
+mod internal_topics;
 pub mod links;
 pub mod logging;
 pub mod metrics;

@@ -3,20 +3,16 @@
 use std::net::IpAddr;
 
 use super::BrokerConfig;
+use crate::internal_topics::replication_warnings;
 
 pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
     let quorum = &config.controller.quorum;
     if quorum.is_empty() {
         return Vec::new();
     }
-    let mut advice = Vec::new();
-    if config.offsets.offsets_topic_replication_factor == 1 {
-        advice.push(
-            "offsets.topic.replication.factor=1: when a node stops, so do the consumer groups that it \
-             looks after. Set 3 on all nodes; the topic then grows by itself"
-                .to_owned(),
-        );
-    }
+    // The number of brokers is not known yet. Most clusters have at least one for each controller.
+    let factor = |topic: &str| config.internal_replication_factor(topic);
+    let mut advice = replication_warnings(quorum.len().max(2), factor);
     let listeners = &config.listeners;
     let inter_broker = listeners.advertised.iter().find(|one| one.name == listeners.inter_broker);
     let is_elsewhere = quorum.iter().any(|node| !is_loopback(&node.address.host));
@@ -59,6 +55,8 @@ mod tests {
         for (more, said) in [
             (&[VOTERS][..], ""),
             (&[VOTERS, "offsets.topic.replication.factor=1"], "consumer groups"),
+            (&[VOTERS, "transaction.state.log.replication.factor=2"], "transactions"),
+            (&[VOTERS, "share.coordinator.state.topic.replication.factor=1"], "share groups"),
             (&[VOTERS, LOCAL], "PLAINTEXT://localhost:9092 is where other brokers look"),
             (&[HERE, LOCAL], ""),
         ] {

@@ -37,9 +37,11 @@ const NODE: &[(&str, &str)] = &[("process.roles", "broker,controller"), ("node.i
 
 /// What Kafka's image puts in its built-in file: without a file of their own, users want one node
 /// that works, on this machine.
-const ZERO_CONFIG: &[(&str, &str)] = &[
-    ("listeners", "PLAINTEXT://localhost:9092"),
-    ("log.dirs", "./barnabas-data"),
+const ZERO_CONFIG: &[(&str, &str)] =
+    &[("listeners", "PLAINTEXT://localhost:9092"), ("log.dirs", "./barnabas-data")];
+
+/// The rest of that file. It applies only if none of the [`CLUSTER_KEYS`] is set.
+const SINGLE_NODE: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
@@ -51,6 +53,13 @@ const ZERO_CONFIG: &[(&str, &str)] = &[
 /// would stall clients for more than 10 s. The two values depend on each other, so setting either disables both.
 const HEARTBEATS: &[(&str, &str)] =
     &[("broker.heartbeat.interval.ms", "1000"), ("broker.session.timeout.ms", "6000")];
+
+/// A node that sets none of these keys can neither join a cluster nor be joined by other nodes.
+const CLUSTER_KEYS: [&str; 3] = [
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+];
 
 /// What holds in the image instead: it can be reached through a published port, and its data is in
 /// the volume.
@@ -116,6 +125,9 @@ impl Sources {
                 merged.add_built_in(IMAGE);
             }
             merged.add_built_in(ZERO_CONFIG);
+            if !CLUSTER_KEYS.iter().any(|key| merged.settings.contains_key(*key)) {
+                merged.add_built_in(SINGLE_NODE);
+            }
         }
         refused = refused
             .and_then(|()| secrets::resolve(&mut merged.settings, Path::new(secrets::DIRECTORY)))

@@ -62,11 +62,17 @@ impl ConfigRules for LiveConfig {
     }
 
     fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
-        let config = self.load();
+        self.load().internal_replication_factor(topic)
+    }
+}
+
+impl BrokerConfig {
+    /// Returns the configured replication factor of an internal topic, or `None` for any other topic.
+    pub fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
         let wanted = match topic {
-            OFFSETS_TOPIC => config.offsets.offsets_topic_replication_factor,
-            TRANSACTION_STATE_TOPIC => config.transactions.state_log_replication_factor,
-            SHARE_STATE_TOPIC => config.share.state_topic_replication_factor,
+            OFFSETS_TOPIC => self.offsets.offsets_topic_replication_factor,
+            TRANSACTION_STATE_TOPIC => self.transactions.state_log_replication_factor,
+            SHARE_STATE_TOPIC => self.share.state_topic_replication_factor,
             _ => return None,
         };
         Some(usize::try_from(wanted).unwrap_or(1))

@@ -35,6 +35,7 @@ use crate::config::{BrokerConfig, LiveConfig};
 use crate::connectivity::{Connectivity, isolation, monitor};
 use crate::group;
 use crate::import;
+use crate::internal_topics::replication_warnings;
 use crate::logging::{self, LogLevels};
 use crate::metrics::Metrics;
 use crate::net::listener::BindError;
@@ -218,10 +219,16 @@ impl Node {
         Ok(())
     }
 
-    /// Says what is wrong with the set-up of a secured node. Only now the users are known.
+    /// Logs the warnings that depend on the metadata: about security settings and internal topics.
     fn advise(&self) {
         let (config, image) = (self.broker.config(), self.broker.image());
         for line in advice::advice(&config, self.broker.tls(), &image.scram) {
+            tracing::warn!("{line}");
+        }
+        let replicas = |topic: &str| {
+            image.topics.by_name(topic)?.partitions().map(|one| one.replicas.len()).min()
+        };
+        for line in replication_warnings(image.brokers.iter().count(), replicas) {
             tracing::warn!("{line}");
         }
     }

@@ -11,6 +11,7 @@ mod full_disk;
 mod group;
 mod handover;
 mod hung_disk;
+mod internal_topics;
 mod latest;
 mod losses;
 mod moved;

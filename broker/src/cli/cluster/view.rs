@@ -6,6 +6,7 @@ use protocol_codec::StrBytes;
 
 use crate::admin::quorum::{Member, Quorum};
 use crate::admin::replicas;
+use crate::internal_topics::replication_warnings;
 
 /// A cluster as one of its brokers sees it.
 #[derive(Clone, Debug, Default)]
@@ -43,9 +44,6 @@ pub(in crate::cli) struct PartitionView {
     pub(in crate::cli) behind: BTreeMap<i32, i64>,
 }
 
-/// The topic in which groups keep what they know.
-const OFFSETS: &str = "__consumer_offsets";
-
 impl ClusterView {
     pub(in crate::cli) fn broker(&self, id: i32) -> Option<&BrokerView> {
         self.brokers.iter().find(|broker| broker.id == id)
@@ -67,15 +65,11 @@ impl ClusterView {
 
     /// What works now and will not when it has to, each with what to change.
     pub(in crate::cli) fn advice(&self) -> Vec<String> {
-        let mut advice = Vec::new();
-        let lonely =
-            self.partitions.iter().any(|one| &*one.topic == OFFSETS && one.replicas.len() == 1);
-        if lonely && self.brokers.len() > 1 {
-            advice.push(format!(
-                "{OFFSETS} has one replica: when its broker stops, so do consumer groups. Set \
-                 offsets.topic.replication.factor=3 on all nodes; the topic then grows by itself."
-            ));
-        }
+        let live_brokers = self.brokers.iter().filter(|broker| !broker.is_fenced).count();
+        let mut advice = replication_warnings(live_brokers, |topic| {
+            let partitions = self.partitions.iter().filter(|one| &*one.topic == topic);
+            partitions.map(|one| one.replicas.len() + one.adding.len()).min()
+        });
         let mut by_address: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for broker in &self.brokers {
             by_address.entry(&broker.address).or_default().push(broker.id);
