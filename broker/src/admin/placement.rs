@@ -11,16 +11,18 @@ use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
 use protocol_codec::messages::{
-    alter_partition_reassignments, elect_leaders, list_partition_reassignments,
+    alter_partition_reassignments, describe_cluster, elect_leaders, list_partition_reassignments,
 };
+use protocol_codec::wire::EncodeError;
 use serde::Serialize;
 use storage::TopicPartition;
 
 use super::TIMEOUT_MS;
 use super::asking::by_topic;
+use crate::client::ClientError;
 use crate::client::cluster::{Cluster, ClusterError, To, check};
 
-pub use self::plan::{Broker, Goal, PlanError, plan};
+pub use self::plan::{Broker, Goal, PlanError, lost_racks, plan};
 
 /// The replicas of partitions, the one first that is to lead.
 pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
@@ -70,6 +72,7 @@ pub async fn look(cluster: &Cluster) -> Result<Placement, ClusterError> {
     let broker = |one: &protocol_codec::messages::metadata::MetadataResponseBroker| Broker {
         id: one.node_id,
         rack: one.rack.as_ref().map(ToString::to_string),
+        is_fenced: false,
     };
     let brokers = said.brokers.iter().map(broker).collect();
     let mut placement = Placement { brokers, ..Placement::default() };
@@ -89,6 +92,24 @@ pub async fn look(cluster: &Cluster) -> Result<Placement, ClusterError> {
         }
     }
     Ok(Placement { moves, ..placement })
+}
+
+/// Returns the fenced brokers, which a Metadata response omits. Kafka before 4.0 does not report them.
+pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<Broker>, ClusterError> {
+    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
+    let response = match cluster.persist(|| cluster.ask(To::Any, &request)).await {
+        Err(ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. }))) => {
+            return Ok(Vec::new());
+        }
+        response => response?,
+    };
+    check(response.error_code, response.error_message.as_deref())?;
+    let fenced = response.brokers.iter().filter(|one| one.is_fenced).map(|one| Broker {
+        id: one.broker_id,
+        rack: one.rack.as_ref().map(ToString::to_string),
+        is_fenced: true,
+    });
+    Ok(fenced.collect())
 }
 
 /// The moves that run.

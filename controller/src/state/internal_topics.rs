@@ -31,7 +31,7 @@ pub(super) fn grow(
             let is_settled =
                 partition.leader != NO_LEADER && partition.removing_replicas.is_empty();
             if is_settled && partition.replicas.len() < replicas {
-                let target = shares.extend(partition, replicas, &brokers);
+                let target = shares.extend(image, partition, replicas, &brokers);
                 let change = reassignments::reassign(
                     image,
                     topic,
@@ -70,14 +70,17 @@ impl Shares {
     /// and on the brokers that have the least. The one that is preferred least often comes first.
     fn extend(
         &mut self,
+        image: &MetadataImage,
         partition: &PartitionRegistration,
         replicas: usize,
         brokers: &[&BrokerRegistration],
     ) -> Vec<i32> {
         let mut target = partition.replicas.clone();
         while target.len() < replicas {
-            let has_rack =
-                |rack| brokers.iter().any(|other| target.contains(&other.id) && other.rack == rack);
+            // The rack of a fenced replica counts too.
+            let has_rack = |rack| {
+                image.brokers.iter().any(|other| target.contains(&other.id) && other.rack == rack)
+            };
             let share = |id: i32| self.replicas.get(&id).copied().unwrap_or(0);
             let free = brokers.iter().filter(|broker| !target.contains(&broker.id));
             let next = free

@@ -6,6 +6,7 @@
 
 mod chaos;
 mod deleted_topics;
+mod drain;
 mod fetching;
 mod full_disk;
 mod group;

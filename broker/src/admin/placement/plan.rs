@@ -1,7 +1,7 @@
 //! Where the replicas of partitions ought to be.
 //!
-//! What always holds of a plan: no broker has a partition twice, no partition is spread over fewer racks than it was or
-//! than the wanted brokers allow, and nothing moves that need not.
+//! What always holds of a plan: no broker has a partition twice, each partition is spread over as many racks as the
+//! available brokers allow, and nothing moves that need not.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -14,6 +14,8 @@ use super::Replicas;
 pub struct Broker {
     pub id: i32,
     pub rack: Option<String>,
+    /// A fenced broker gets no new replicas, but its rack counts for those that it keeps.
+    pub is_fenced: bool,
 }
 
 /// What partitions are moved for.
@@ -60,6 +62,17 @@ pub fn plan(
     Ok(planned)
 }
 
+/// Returns the number of racks that a partition spans before and after a move from the replicas `old` to `new`, if
+/// the move lowers it by more than a lower replication factor requires. Brokers without a known rack do not count.
+pub fn lost_racks(brokers: &[Broker], old: &[i32], new: &[i32]) -> Option<(usize, usize)> {
+    let count = |replicas: &[i32]| {
+        let holders = brokers.iter().filter(|broker| replicas.contains(&broker.id));
+        holders.filter_map(|broker| broker.rack.as_deref()).collect::<HashSet<_>>().len()
+    };
+    let (before, after) = (count(old), count(new));
+    (after < before.min(new.len())).then_some((before, after))
+}
+
 /// What brokers have of each topic, and in all.
 #[derive(Debug, Default)]
 struct Load<'a> {
@@ -88,6 +101,8 @@ struct Plan<'a> {
     /// Brokers that may get something, with their racks.
     takers: BTreeMap<i32, Option<&'a str>>,
     racks: HashMap<i32, Option<&'a str>>,
+    /// The brokers that are not fenced.
+    live: HashSet<i32>,
     replicas: Replicas,
     held: Load<'a>,
     led: Load<'a>,
@@ -117,15 +132,18 @@ impl<'a> Plan<'a> {
     fn new(brokers: &'a [Broker], now: &'a Replicas, goal: &Goal) -> Result<Self, PlanError> {
         let racks: HashMap<i32, Option<&str>> =
             brokers.iter().map(|one| (one.id, one.rack.as_deref())).collect();
+        let live: HashSet<i32> =
+            brokers.iter().filter(|one| !one.is_fenced).map(|one| one.id).collect();
         let takers = match goal {
             Goal::Spread(wanted) => {
                 let known = |id: &i32| {
-                    racks.get(id).map(|rack| (*id, *rack)).ok_or(PlanError::NoSuchBroker(*id))
+                    let rack = racks.get(id).filter(|_| live.contains(id));
+                    rack.map(|rack| (*id, *rack)).ok_or(PlanError::NoSuchBroker(*id))
                 };
                 wanted.iter().map(known).collect::<Result<_, _>>()?
             }
             Goal::Leave(left) => {
-                let stays = racks.iter().filter(|(id, _)| !left.contains(id));
+                let stays = racks.iter().filter(|(id, _)| live.contains(id) && !left.contains(id));
                 stays.map(|(id, rack)| (*id, *rack)).collect()
             }
         };
@@ -134,7 +152,7 @@ impl<'a> Plan<'a> {
             replicas.iter().for_each(|id| held.add(&partition.topic, *id));
             replicas.iter().take(1).for_each(|id| led.add(&partition.topic, *id));
         }
-        Ok(Self { takers, racks, replicas: now.clone(), held, led })
+        Ok(Self { takers, racks, live, replicas: now.clone(), held, led })
     }
 
     fn of(&self, partition: &TopicPartition) -> &[i32] {
@@ -182,7 +200,7 @@ impl<'a> Plan<'a> {
             Goal::Spread(_) => self.takers.contains_key(id),
             Goal::Leave(left) => !left.contains(id),
         });
-        let is_away = |id: &i32| !self.racks.contains_key(id);
+        let is_away = |id: &i32| !self.live.contains(id);
         if replicas.len() > wanted.max(1) {
             // Who is away may not have all, and may never come back.
             replicas.sort_by_key(is_away);

@@ -7,6 +7,7 @@ use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::away::Away;
+use super::moving::RackArgs;
 use super::stopping::Stopping;
 use super::text::ids;
 use super::throttling::ThrottleArgs;
@@ -23,6 +24,11 @@ pub(in crate::cli) struct DrainArgs {
     /// The broker. It need not run: what it had is then copied from the others.
     #[arg(value_name = "ID")]
     broker: i32,
+    /// Lower the replication factor of partitions if too few other brokers are running to keep it.
+    #[arg(long)]
+    allow_fewer_replicas: bool,
+    #[command(flatten)]
+    racks: RackArgs,
     #[command(flatten)]
     throttle: ThrottleArgs,
     #[command(flatten)]
@@ -99,10 +105,12 @@ impl DrainArgs {
                      if it is gone for good, drain it first"
                 )));
             }
+            self.check_replication_factor(&leaving, &now, others)?;
             let (mut planned, mut shown) =
-                moving::plan(cluster, &now, &leaving.moving, &goal, None).await?;
+                moving::plan(cluster, &now, &leaving.moving, &goal, None, &self.racks).await?;
             let fewer =
-                moving::plan(cluster, &now, &leaving.shrinking, &goal, Some(others)).await?;
+                moving::plan(cluster, &now, &leaving.shrinking, &goal, Some(others), &self.racks)
+                    .await?;
             planned.extend(fewer.0);
             shown.extend(fewer.1);
             let is_going = |one: &placement::Move| one.removing.contains(&self.broker);
@@ -130,6 +138,27 @@ impl DrainArgs {
         }
     }
 
+    /// Fails if `others` brokers are too few for a partition and the operator has not allowed fewer replicas.
+    fn check_replication_factor(
+        &self,
+        leaving: &Leaving,
+        now: &Placement,
+        others: usize,
+    ) -> Result<(), Failure> {
+        match leaving.shrinking.first().and_then(|one| now.replicas.get_key_value(one)) {
+            Some((partition, replicas)) if !self.allow_fewer_replicas => {
+                Err(Failure::new(format!(
+                    "draining broker {} would lower the replication factor of {} partition(s), for example of \
+                 {partition} from {} to {others}; start or add another broker, or pass --allow-fewer-replicas",
+                    self.broker,
+                    leaving.shrinking.len(),
+                    replicas.len()
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// A broker that is away and has something of which the others are too few to keep all replicas: who drains this
     /// one wants them back.
     fn also_away(&self, leaving: &Leaving, now: &Placement) -> Option<i32> {
@@ -149,7 +178,7 @@ impl DrainArgs {
         } else {
             format!(
                 "broker {broker} has nothing any more but what all others have too, of {topics}; when it is \
-                 stopped for good, barnabas cluster drain {broker} takes that from it"
+                 stopped for good, barnabas cluster drain {broker} --allow-fewer-replicas takes that from it"
             )
         });
         let mut said = String::new();

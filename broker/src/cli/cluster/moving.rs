@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
@@ -11,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::WAIT_INTERVAL;
 use super::away::Away;
 use super::text::ids;
-use crate::admin::placement::{self, Goal, Placement, PlanError, Replicas};
+use crate::admin::placement::{self, Broker, Goal, Placement, PlanError, Replicas};
 use crate::admin::topics;
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
@@ -30,6 +31,33 @@ pub(super) struct Planned {
     copied_bytes: Option<u64>,
 }
 
+/// The option that permits a plan with a worse rack placement.
+#[derive(Debug, Args)]
+pub(super) struct RackArgs {
+    /// Proceed even if a partition ends up in fewer racks than before.
+    #[arg(long)]
+    allow_fewer_racks: bool,
+}
+
+impl RackArgs {
+    /// Fails if the plan puts a partition in fewer racks and the operator has not allowed that.
+    fn check(&self, brokers: &[Broker], now: &Replicas, planned: &Replicas) -> Result<(), Failure> {
+        let mut affected = planned.iter().filter_map(|(partition, new)| {
+            Some((partition, placement::lost_racks(brokers, now.get(partition)?, new)?))
+        });
+        match affected.next() {
+            Some((partition, (before, after))) if !self.allow_fewer_racks => {
+                Err(Failure::new(format!(
+                    "{} partition(s) would end up in fewer racks, for example {partition} in {after} instead of \
+                 {before}; start or add a broker in the missing rack, or pass --allow-fewer-racks",
+                    affected.count() + 1
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
 /// Plans, with what it costs.
 pub(super) async fn plan(
     cluster: &Cluster,
@@ -37,8 +65,16 @@ pub(super) async fn plan(
     chosen: &BTreeSet<TopicPartition>,
     goal: &Goal,
     replicas: Option<usize>,
+    racks: &RackArgs,
 ) -> Result<(Replicas, Vec<Planned>), Failure> {
-    let planned = placement::plan(&now.brokers, &now.replicas, chosen, goal, replicas)?;
+    let mut brokers = now.brokers.clone();
+    let is_live = |id: &i32| now.brokers.iter().any(|one| one.id == *id);
+    if !now.replicas.values().flatten().all(is_live) {
+        let fenced = placement::fenced_brokers(cluster).await?;
+        brokers.extend(fenced.into_iter().filter(|one| !is_live(&one.id)));
+    }
+    let planned = placement::plan(&brokers, &now.replicas, chosen, goal, replicas)?;
+    racks.check(&brokers, &now.replicas, &planned)?;
     let partitions: Vec<TopicPartition> = planned.keys().cloned().collect();
     let sizes = topics::sizes(cluster, &partitions).await?;
     let shown = planned.iter().map(|(partition, new)| {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use clap::{ArgGroup, Args};
 use storage::TopicPartition;
 
-use super::moving;
+use super::moving::{self, RackArgs};
 use super::throttling::{ThrottleArgs, topics};
 use crate::admin::placement::{self, Goal, Move, Placement};
 use crate::admin::throttle;
@@ -39,6 +39,8 @@ pub(in crate::cli) struct ReassignArgs {
     /// --timeout.
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
+    #[command(flatten)]
+    racks: RackArgs,
     #[command(flatten)]
     throttle: ThrottleArgs,
     #[command(flatten)]
@@ -111,7 +113,8 @@ impl ReassignArgs {
             Some(Brokers::These(ids)) => Goal::Spread(ids.clone()),
             None => Goal::Leave(self.drain.iter().copied().collect()),
         };
-        let (planned, shown) = moving::plan(cluster, now, partitions, &goal, self.replicas).await?;
+        let (planned, shown) =
+            moving::plan(cluster, now, partitions, &goal, self.replicas, &self.racks).await?;
         if planned.is_empty() {
             complain("nothing has to move");
             self.output.show(&shown)?;

@@ -5,8 +5,11 @@ use proptest::prelude::*;
 use super::*;
 
 fn brokers(racks: &[Option<u8>]) -> Vec<Broker> {
-    let broker =
-        |(id, rack): (i32, &Option<u8>)| Broker { id, rack: rack.map(|rack| rack.to_string()) };
+    let broker = |(id, rack): (i32, &Option<u8>)| Broker {
+        id,
+        rack: rack.map(|rack| rack.to_string()),
+        is_fenced: false,
+    };
     (1..).zip(racks).map(broker).collect()
 }
 
@@ -111,6 +114,19 @@ fn replicas_come_and_go_by_number() {
     assert_eq!(refused, Err(PlanError::TooFewBrokers { partition, wanted: 4, there: 3 }));
     let strange = plan(&brokers(&racks), &now, &all(&now), &Goal::Spread([9].into()), None);
     assert_eq!(strange, Err(PlanError::NoSuchBroker(9)));
+}
+
+#[test]
+fn the_rack_of_a_fenced_replica_counts() {
+    let mut brokers = brokers(&[Some(1), Some(2), Some(3), Some(2), Some(3)]);
+    brokers[1].is_fenced = true;
+    let partition = TopicPartition::new("letters", 0);
+    let now = Replicas::from([(partition.clone(), vec![1, 2, 3])]);
+    let planned = plan(&brokers, &now, &all(&now), &Goal::Leave([3].into()), None).unwrap();
+    assert_eq!(planned[&partition], [1, 2, 5]);
+    assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2, 5]), None);
+    assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2, 4]), Some((3, 2)));
+    assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2]), None);
 }
 
 /// Partitions anywhere: two topics with up to three replicas on the first brokers.
