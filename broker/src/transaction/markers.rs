@@ -15,13 +15,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use controller::MetadataImage;
 use parking_lot::Mutex;
 use protocol_codec::messages::write_txn_markers::{
     BarnabasMarkerFence, Request, WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{ErrorCode, StrBytes};
-use storage::{EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, together};
+use storage::{
+    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, together,
+};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -35,7 +38,7 @@ use crate::error_mapping::ToErrorCode;
 use crate::group::OFFSETS_TOPIC;
 use crate::group::event::Answer;
 use crate::links::{Place, ask_leader};
-use crate::replication::Lookup;
+use crate::replication::{Leadership, Lookup, Partition};
 use crate::watchdog;
 
 /// Before a leader is told again that could not be reached, or could not write: the first pause ...
@@ -131,15 +134,9 @@ async fn tell_leaders(broker: &Arc<Broker>, end: EndTransaction, places: Vec<Pla
     let attempt = MarkerAttempt { broker_epoch: broker.epoch(), sequence };
     let mut by_leader: BTreeMap<i32, Vec<Destination>> = BTreeMap::new();
     for (name, index) in places {
-        let Some(topic) = image.topics.by_name(&name) else { continue };
-        let Some(partition) = topic.partition(index) else { continue };
-        let target = MarkerTarget {
-            topic_id: topic.id,
-            leader_epoch: partition.leader_epoch,
-            broker_epoch: image.brokers.get(partition.leader).map_or(-1, |leader| leader.epoch),
-        };
+        let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
         let destination = ((name, index), Some(MarkerFence { target, attempt }));
-        by_leader.entry(partition.leader).or_default().push(destination);
+        by_leader.entry(leader).or_default().push(destination);
     }
     let mut told = JoinSet::new();
     for (leader, destinations) in by_leader {
@@ -169,8 +166,24 @@ async fn write_locally(
     written.ok().flatten().unwrap_or_else(|| vec![ErrorCode::KafkaStorageError; count])
 }
 
+/// Returns the leader of a partition and the target of a marker for it, or `None` if the partition does not exist.
+pub(crate) fn marker_target(
+    image: &MetadataImage,
+    topic: &str,
+    index: i32,
+) -> Option<(i32, MarkerTarget)> {
+    let topic = image.topics.by_name(topic)?;
+    let partition = topic.partition(index)?;
+    let target = MarkerTarget {
+        topic_id: topic.id,
+        leader_epoch: partition.leader_epoch,
+        broker_epoch: image.brokers.get(partition.leader).map_or(-1, |leader| leader.epoch),
+    };
+    Some((partition.leader, target))
+}
+
 /// Whether a partition that answers so needs no marker of this transaction any more.
-fn needs_no_marker(error: ErrorCode) -> bool {
+pub(crate) fn needs_no_marker(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::None | ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced
@@ -290,6 +303,28 @@ enum Writing {
     Offsets(oneshot::Receiver<Reply<Answer>>),
 }
 
+/// Returns the log to append `end` to, if this broker is the marker's target and enough replicas are in sync.
+pub(crate) fn log_for_marker<'a>(
+    partition: &'a Partition,
+    broker_epoch: i64,
+    end: &EndTransaction,
+) -> Result<(&'a Arc<Log>, Leadership), ErrorCode> {
+    let (log, leadership) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    let target = MarkerTarget {
+        topic_id: partition.topic_id(),
+        leader_epoch: leadership.epoch,
+        broker_epoch,
+    };
+    if end.fence.is_some_and(|fence| fence.target != target) {
+        // If the metadata of either broker is merely behind, the coordinator's retry succeeds.
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
+        return Err(ErrorCode::NotEnoughReplicas);
+    }
+    Ok((log, leadership))
+}
+
 fn begin_write(
     broker: &Broker,
     end: &EndTransaction,
@@ -303,19 +338,7 @@ fn begin_write(
     let Lookup::Here(partition) = topics.partition(topic, *index) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
-    let (log, leadership) = partition.leader_log(-1).map_err(|error| error.error_code())?;
-    let target = MarkerTarget {
-        topic_id: partition.topic_id(),
-        leader_epoch: leadership.epoch,
-        broker_epoch: broker.epoch(),
-    };
-    if end.fence.is_some_and(|fence| fence.target != target) {
-        // If the metadata of either broker is merely behind, the coordinator's retry succeeds.
-        return Err(ErrorCode::FencedLeaderEpoch);
-    }
-    if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
-        return Err(ErrorCode::NotEnoughReplicas);
-    }
+    let (log, leadership) = log_for_marker(partition, broker.epoch(), end)?;
     if **topic == *OFFSETS_TOPIC {
         // The shard that this would end is loaded anew: what is known to be refused does not get there.
         log.check_end_transaction(end).map_err(|error| error.error_code())?;
