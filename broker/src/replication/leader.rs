@@ -238,6 +238,8 @@ impl LeaderState {
         if registered.partition_epoch <= self.partition_epoch {
             return None;
         }
+        debug_assert_eq!(registered.leader_epoch, self.epoch, "a new epoch needs a new state");
+        debug_assert!(registered.isr.contains(&self.node_id), "the leader must be in the ISR");
         let before = std::mem::take(&mut self.isr);
         // Whatever was proposed was taken with this, or never will be: its partition epoch is old.
         self.change = Change::None;
@@ -272,6 +274,7 @@ impl LeaderState {
         log_end: i64,
         now_ms: i64,
     ) -> Result<(), FetchRefused> {
+        debug_assert!(fetch.offset <= log_end, "a follower cannot be ahead of its leader");
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.broker_id);
         let follower = follower.ok_or(FetchRefused::NotAReplica)?;
         if fetch.broker_epoch < follower.broker_epoch {

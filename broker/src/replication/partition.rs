@@ -269,6 +269,10 @@ impl Partition {
     /// Takes over what the metadata says. Returns how the ISR has changed if this broker leads on.
     pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
         let (before, leadership) = (self.leadership(), Leadership::of(registration));
+        debug_assert!(
+            leadership.epoch > before.epoch || leadership == before,
+            "leader epochs must increase and have one leader each: {before:?}, then {leadership:?}"
+        );
         let replication = Replication::of(registration, self.shared.node_id);
         self.replication.store(Arc::new(replication));
         self.note_replicas(registration);

@@ -92,6 +92,7 @@ impl<'a> PartitionUpdate<'a> {
         self.complete_reassignment();
         self.work_out_elr();
         self.elect();
+        debug_assert_eq!(self.broken_invariant(), None, "after a change of {:?}", self.current);
         let current = self.current;
         // A leader whose followers have changed for good starts an epoch, as in Kafka: a replica that
         // was removed shall not go on fetching.
@@ -114,6 +115,26 @@ impl<'a> PartitionUpdate<'a> {
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
         (change != nothing).then_some(change)
+    }
+
+    /// Returns the invariant of this module that the new state violates, if any.
+    fn broken_invariant(&self) -> Option<&'static str> {
+        let mut members = [&self.isr[..], &self.elr, &self.last_known_elr].concat();
+        members.sort_unstable();
+        let is_new_leader = self.leader != NO_LEADER && self.leader != self.current.leader;
+        // The ISR change that completes a reassignment may elect the replica that it adds.
+        let was_eligible = self.current.is_safe(self.leader) || self.current.leader != NO_LEADER;
+        if !members.is_sorted_by(|a, b| a < b) {
+            Some("the ISR, the ELR and the last known ELR must be disjoint")
+        } else if !members.iter().all(|id| self.replicas.contains(id)) {
+            Some("every member of the ISR and the ELRs must be a replica")
+        } else if self.leader != NO_LEADER && !self.isr.contains(&self.leader) {
+            Some("the leader must be in the ISR")
+        } else if is_new_leader && !was_eligible && self.recovery.is_none() {
+            Some("only unclean recovery may elect a replica outside the ISR and the ELR")
+        } else {
+            None
+        }
     }
 
     /// A reassignment is done when every new replica is in sync. One that leaves fewer replicas than

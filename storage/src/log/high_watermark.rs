@@ -280,6 +280,10 @@ impl Log {
         writer.advance_high_watermark();
         let high_watermark = writer.high_watermark;
         assert!(high_watermark <= writer.next_offset, "nothing beyond the end is committed");
+        debug_assert!(
+            high_watermark >= self.high_watermark() || matches!(writer.role, Role::Follower { .. }),
+            "a leader's high watermark must not decrease"
+        );
         writer.producers.on_high_watermark(high_watermark);
         self.first_unstable.store(writer.first_unstable(), Ordering::Release);
         self.high_watermark.store(high_watermark, Ordering::Release);
