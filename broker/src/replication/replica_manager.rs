@@ -90,6 +90,8 @@ struct Place {
     is_start: bool,
     /// Where it belongs if the metadata does not know.
     unassigned: Placement,
+    /// The directory that the previous image assigned to the replica.
+    previous: Option<Uuid>,
 }
 
 /// Partitions whose directory is not here, by its id.
@@ -336,7 +338,9 @@ impl ReplicaManager {
             );
             let config = log_config(image, &topic.name);
             for number in partitions {
-                let place = Place { is_start, unassigned };
+                let before = delta.previous.topics.by_id(id).and_then(|old| old.partition(*number));
+                let previous = before.and_then(|old| old.directory(self.shared.node_id));
+                let place = Place { is_start, unassigned, previous };
                 attempt(format_args!("following {}-{number}", topic.name), || {
                     self.update(&mut replicas, topic, *number, &config, place, &mut changes);
                 });
@@ -400,8 +404,9 @@ impl ReplicaManager {
         let restarts_empty = assigned == UNASSIGNED_DIRECTORY
             && registration.leader == self.shared.node_id
             && registration.leader_recovery_state == LEADER_RECOVERING;
+        let is_moved = self.is_moved_to_online_directory(place, assigned);
         if let Some(partition) = slot
-            && (partition.log().is_some() || !(is_refilled || restarts_empty))
+            && (partition.log().is_some() || !(is_refilled || restarts_empty || is_moved))
         {
             self.assignments.correct(&self.logs, partition, assigned);
             let isr_changed = partition.update(registration);
@@ -417,7 +422,7 @@ impl ReplicaManager {
         } else {
             Placement::In(assigned)
         };
-        let not_lost = if place.is_start && !is_refilled {
+        let not_lost = if (place.is_start || is_moved) && !is_refilled {
             self.logs.check_not_lost(&topic_partition, placement)
         } else {
             Ok(())
@@ -481,6 +486,13 @@ impl ReplicaManager {
             && !registration.isr.contains(&self.shared.node_id)
             && self.logs.all_online()
             && !self.logs.online_directory_ids().contains(&assigned)
+    }
+
+    /// Returns whether the metadata has just assigned a replica to another, online directory. A request of
+    /// the previous process can do that after this process has marked the replica offline.
+    fn is_moved_to_online_directory(&self, place: Place, assigned: Uuid) -> bool {
+        place.previous.is_some_and(|previous| previous != assigned)
+            && self.logs.online_directory_ids().contains(&assigned)
     }
 
     /// Where a partition belongs of which the metadata does not know the directory. A new one may
