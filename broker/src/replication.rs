@@ -38,8 +38,6 @@ pub mod partition;
 pub mod produce_wait;
 pub mod replica_manager;
 #[cfg(test)]
-mod simulation;
-#[cfg(test)]
 mod tests;
 pub mod throttle;
 pub mod waiters;

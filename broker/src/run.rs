@@ -16,6 +16,8 @@ mod lifecycle;
 mod neighbours;
 pub(crate) mod settings;
 mod shutdown;
+#[cfg(test)]
+mod simulation;
 mod startup;
 #[cfg(test)]
 pub(crate) mod testing;

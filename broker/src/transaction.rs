@@ -17,8 +17,6 @@ pub mod holding;
 pub mod machine;
 pub mod markers;
 #[cfg(test)]
-mod simulation;
-#[cfg(test)]
 mod tests;
 pub mod verification;
 

@@ -1,0 +1,198 @@
+//! A deterministic simulation of a whole cluster under overlapping faults.
+//!
+//! One seed runs three or four brokers on one thread, with simulated time. These parts are the product code:
+//! the controller's decisions, broker registration and heartbeats, `ReplicaManager` with its partitions and
+//! background tasks, `LogManager` on the in-memory file system, and the transaction coordinator. The network, the
+//! raft log and the request loops around those parts are models. docs/PROOFS.md states what is checked.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `world.rs` | the phases of one run, and its random numbers |
+//! | `faults.rs` | the fault schedule |
+//! | `network.rs` | delays, duplicates and one-way partitions |
+//! | `metadata.rs` | the active controller and its committed log |
+//! | `machine.rs`, `process.rs` | a node's disk and restarts; a running broker |
+//! | `fetch.rs`, `writes.rs` | replica fetches; produce requests and transaction markers |
+//! | `clients.rs` | idempotent and transactional producers, and a `read_committed` consumer |
+//! | `ledger.rs`, `history.rs` | the checks on committed batches; the checks on what clients observed |
+//!
+//! `BARNABAS_SEED=<number>` replays one seed and prints its trace. `BARNABAS_LONG=1` runs 100,000 seeds.
+
+mod clients;
+mod faults;
+mod fetch;
+mod history;
+mod ledger;
+mod machine;
+mod metadata;
+mod network;
+mod process;
+mod world;
+mod writes;
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+
+use parking_lot::Mutex;
+
+use self::world::{Summary, simulate};
+
+const SEEDS_SHORT: u64 = 400;
+const SEEDS_LONG: u64 = 100_000;
+
+/// The search for a defect stops at the first seed that finds it, and fails after this many.
+const SEEDS_PER_DEFECT_MAX: u64 = 3_000;
+
+/// No more seeds are started after this many have failed.
+const FAILURES_REPORTED_MAX: usize = 10;
+
+/// A bug that the simulation adds to the product's behaviour, to show that the checks detect it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Defect {
+    /// Unclean recovery elects the last leader and does not compare logs.
+    ElectsLastLeader,
+    /// Unclean recovery waits for a replica whose disk is empty.
+    WaitsForWipedReplica,
+    /// A partition leader accepts a transaction marker that arrives late.
+    UnfencedMarkers,
+    /// A producer snapshot keeps only the last batch of each producer.
+    SnapshotKeepsLastBatch,
+    /// A broker registers after a power cut as if it had stopped cleanly.
+    TrustsPowerCut,
+    /// A leader that is the only ISR member acknowledges a batch before its fsync.
+    AcknowledgesUnsynced,
+    /// The controller elects a replica outside the ISR and the ELR.
+    ElectsUncleanly,
+    /// The leader acknowledges a batch without waiting for the high watermark.
+    AcknowledgesEarly,
+    /// The leader's high watermark is its log end offset.
+    LeaderCommitsAlone,
+    /// A follower's high watermark is its log end offset.
+    FollowerCommitsAlone,
+    /// A follower truncates to its high watermark when the leader changes (KIP-101).
+    TruncatesToHighWatermark,
+    /// The leader does not compare the follower's last epoch with its own log.
+    IgnoresDivergence,
+    /// A follower does not truncate a log that has diverged.
+    NeverTruncates,
+    /// A leader appends a transactional batch without asking the coordinator (KAFKA-14402).
+    SkipsVerification,
+    /// The coordinator does not retry a marker that has failed.
+    SendsMarkersOnce,
+    /// The coordinator completes a transaction when its first partition has the marker.
+    CompletesEarly,
+    /// A leader acknowledges a pending batch when it loses its leadership.
+    AcknowledgesAfterDeposal,
+    /// A new leader does not know the sequence numbers of its producers.
+    ForgetsProducers,
+}
+
+/// Runs `seeds` on all cores. Returns the summaries of the seeds that passed, and up to `failures_max` failures.
+fn run(
+    seeds: Range<u64>,
+    defect: Option<Defect>,
+    failures_max: usize,
+) -> (Vec<Summary>, Vec<String>) {
+    let next = AtomicU64::new(seeds.start);
+    let results = Mutex::new((Vec::new(), Vec::new()));
+    let work = || {
+        loop {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= seeds.end || results.lock().1.len() >= failures_max {
+                return;
+            }
+            match simulate(seed, defect, false) {
+                Ok(summary) => results.lock().0.push(summary),
+                Err(failure) => results.lock().1.push(format!("BARNABAS_SEED={seed}: {failure}")),
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    results.into_inner()
+}
+
+/// Asserts that some seed fails with `defect`, and that the same seed passes without it.
+fn assert_found(defect: Defect) {
+    let mut seeds = 0..SEEDS_PER_DEFECT_MAX;
+    let found = seeds.find_map(|seed| Some((seed, simulate(seed, Some(defect), false).err()?)));
+    let (seed, failure) = found.unwrap_or_else(|| panic!("no seed finds {defect:?}"));
+    println!("{defect:?} is found by seed {seed}: {failure}");
+    assert_eq!(simulate(seed, None, false).err(), None, "seed {seed} fails without {defect:?}");
+}
+
+#[test]
+fn the_cluster_is_safe_and_recovers() {
+    if let Ok(seed) = std::env::var("BARNABAS_SEED") {
+        let seed = seed.parse().expect("BARNABAS_SEED must be a number");
+        println!("{:?}", simulate(seed, None, true).unwrap());
+        return;
+    }
+    let seeds = if std::env::var("BARNABAS_LONG").is_ok() { SEEDS_LONG } else { SEEDS_SHORT };
+    let (passed, failures) = run(0..seeds, None, FAILURES_REPORTED_MAX);
+    assert!(failures.is_empty(), "{} seeds passed\n{}", passed.len(), failures.join("\n"));
+    let total = |count: fn(&Summary) -> usize| passed.iter().map(count).sum::<usize>();
+    let (acknowledged, committed) = (total(|one| one.acknowledged), total(|one| one.committed));
+    let excused = total(|one| usize::from(one.has_lost_data));
+    println!(
+        "{seeds} seeds: {acknowledged} acknowledged batches, {committed} committed transactions, \
+         {excused} seeds with a permitted data loss"
+    );
+    // A permitted loss turns some checks off, and clients that make no progress leave nothing to check.
+    assert!(excused * 4 < passed.len() && committed > 2 * passed.len());
+}
+
+#[test]
+fn a_seed_always_gives_the_same_run() {
+    for seed in 0..20 {
+        assert_eq!(simulate(seed, None, false), simulate(seed, None, false), "seed {seed}");
+    }
+}
+
+#[test]
+fn finds_the_election_of_a_replica_that_lost_data() {
+    assert_found(Defect::ElectsLastLeader);
+}
+
+#[test]
+fn finds_a_partition_that_stays_offline_after_one_lost_disk() {
+    assert_found(Defect::WaitsForWipedReplica);
+}
+
+#[test]
+fn finds_a_late_marker_that_ends_the_next_transaction() {
+    assert_found(Defect::UnfencedMarkers);
+}
+
+#[test]
+fn finds_duplicates_after_a_clean_restart() {
+    assert_found(Defect::SnapshotKeepsLastBatch);
+}
+
+#[test]
+fn finds_broken_replication_rules() {
+    let defects = [
+        Defect::TrustsPowerCut,
+        Defect::AcknowledgesUnsynced,
+        Defect::ElectsUncleanly,
+        Defect::AcknowledgesEarly,
+        Defect::LeaderCommitsAlone,
+        Defect::FollowerCommitsAlone,
+        Defect::TruncatesToHighWatermark,
+        Defect::IgnoresDivergence,
+        Defect::NeverTruncates,
+        Defect::AcknowledgesAfterDeposal,
+        Defect::ForgetsProducers,
+    ];
+    defects.into_iter().for_each(assert_found);
+}
+
+#[test]
+fn finds_broken_transaction_rules() {
+    let defects = [Defect::SkipsVerification, Defect::SendsMarkersOnce, Defect::CompletesEarly];
+    defects.into_iter().for_each(assert_found);
+}

@@ -1,0 +1,162 @@
+//! Replica fetches: one partition per request, without fetch sessions.
+//!
+//! The product code decides the fetch position, divergence, what a fetch commits and what a response does to the
+//! follower's log. Only the loops around those decisions are written here.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::fetch::{EpochEndOffset, PartitionData};
+use storage::Truncation;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Defect;
+use super::network::Route;
+use super::process::Process;
+use super::world::World;
+use crate::error_mapping::ToErrorCode;
+use crate::handlers::fetch::read::parted;
+use crate::handlers::fetch::reader::Follower;
+use crate::replication::fetch_session::Wanted;
+use crate::replication::fetcher::follow::{Followup, position};
+use crate::replication::{Leadership, Partition};
+
+const FETCH_WAIT: Duration = Duration::from_millis(1_000);
+const FETCH_TIMEOUT_MS: u64 = 2_000;
+const BACKOFF_MAX_MS: usize = 500;
+
+#[derive(Clone, Copy, Debug)]
+struct Fetch {
+    partition: usize,
+    broker_id: i32,
+    broker_epoch: i64,
+    wanted: Wanted,
+}
+
+impl World {
+    /// Replicates one partition from whichever other broker leads it.
+    pub(super) async fn follow_leader(self: Rc<Self>, process: Rc<Process>, partition: usize) {
+        loop {
+            let replica = process.partition(partition).filter(|replica| {
+                replica.log().is_some() && replica.leadership().leader >= 0 && !replica.is_leader()
+            });
+            let Some(replica) = replica else {
+                process.metadata_changed.notified().await;
+                continue;
+            };
+            let leadership = replica.leadership();
+            if self.has(Defect::TruncatesToHighWatermark) {
+                let high_watermark = replica.log().unwrap().high_watermark();
+                truncate(&process, &replica, high_watermark, leadership);
+            }
+            let leader_changed = async {
+                while replica.leadership() == leadership {
+                    process.metadata_changed.notified().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = leader_changed => {}
+                () = self.fetch_from(&process, partition, &replica, leadership) => {}
+            }
+        }
+    }
+
+    async fn fetch_from(
+        self: &Rc<Self>,
+        process: &Process,
+        partition: usize,
+        replica: &Partition,
+        leadership: Leadership,
+    ) {
+        let route = Route::new(process.node, leadership.leader as usize, FETCH_TIMEOUT_MS);
+        loop {
+            let position = position(replica).expect("the log has failed");
+            let ignores_epoch = self.has(Defect::IgnoresDivergence);
+            let wanted = Wanted {
+                fetch_offset: position.offset,
+                // A small limit lets a fault happen while the follower has only part of a leader epoch.
+                max_bytes: if self.one_in(4) { 200 } else { 1 << 20 },
+                current_leader_epoch: position.leader_epoch,
+                last_fetched_epoch: if ignores_epoch { -1 } else { position.last_fetched_epoch },
+                log_start_offset: position.log_start_offset,
+            };
+            let (broker_id, broker_epoch) = (process.node as i32, process.epoch.get());
+            let fetch = Fetch { partition, broker_id, broker_epoch, wanted };
+            let response = self.call(route, move |world, leader| world.serve_fetch(leader, fetch));
+            let followup = response.await.map(|mut data| {
+                if self.has(Defect::FollowerCommitsAlone) {
+                    data.high_watermark = i64::MAX;
+                }
+                replica.follow(leadership.epoch, &data, self.wall_ms())
+            });
+            if let Some(Followup::Truncate { to }) = followup
+                && !self.has(Defect::NeverTruncates)
+            {
+                truncate(process, replica, to, leadership);
+            }
+            if self.has(Defect::ForgetsProducers) {
+                replica.log().unwrap().remove_expired_producers(i64::MAX, 0);
+            }
+            self.after_step(process);
+            if matches!(followup, None | Some(Followup::Pause(_))) {
+                sleep(self.up_to(BACKOFF_MAX_MS)).await;
+            }
+        }
+    }
+
+    async fn serve_fetch(self: Rc<Self>, leader: Rc<Process>, fetch: Fetch) -> PartitionData {
+        let follower = Follower::registered(&leader.image(), fetch.broker_id, fetch.broker_epoch);
+        let Some((follower, replica)) = follower.zip(leader.partition(fetch.partition)) else {
+            return failed(ErrorCode::NotLeaderOrFollower, -1);
+        };
+        follower.note_partition(&replica, &fetch.wanted);
+        self.after_step(&leader);
+        let (waiter, deadline) = (Arc::new(Notify::new()), Instant::now() + FETCH_WAIT);
+        replica.register(&waiter);
+        loop {
+            let data = read(&replica, &fetch.wanted);
+            let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
+            let is_news = has_records || data.error_code != 0 || data.diverging_epoch.epoch >= 0;
+            if is_news || timeout_at(deadline, waiter.notified()).await.is_err() {
+                return data;
+            }
+        }
+    }
+}
+
+fn truncate(process: &Process, replica: &Partition, offset: i64, leadership: Leadership) {
+    let log = replica.log().unwrap().clone();
+    let truncation = Truncation { log, offset, leader_epoch: leadership.epoch };
+    for (_, result) in process.logs.truncate_many(vec![truncation]) {
+        result.unwrap();
+    }
+}
+
+fn failed(error: ErrorCode, log_start_offset: i64) -> PartitionData {
+    let error_code = error.into();
+    PartitionData { error_code, high_watermark: -1, log_start_offset, ..PartitionData::default() }
+}
+
+fn read(replica: &Partition, wanted: &Wanted) -> PartitionData {
+    let log = match replica.log_for_follower(wanted.current_leader_epoch) {
+        Ok((log, _)) => log,
+        Err(error) => return failed(error.error_code(), -1),
+    };
+    let (high_watermark, log_start_offset) = (log.high_watermark(), log.log_start_offset());
+    let data = PartitionData { high_watermark, log_start_offset, ..PartitionData::default() };
+    match parted(log, wanted) {
+        Ok(None) => {}
+        Ok(Some((epoch, end_offset))) => {
+            return PartitionData { diverging_epoch: EpochEndOffset { epoch, end_offset }, ..data };
+        }
+        Err(error) => return failed(error, -1),
+    }
+    match Partition::read_as_follower(log, wanted.fetch_offset, wanted.max_bytes as usize, true) {
+        Ok(read) => PartitionData { records: Some(read.slices.to_bytes().unwrap().into()), ..data },
+        Err(error) => failed(error.error_code(), log_start_offset),
+    }
+}

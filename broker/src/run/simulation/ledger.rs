@@ -1,0 +1,286 @@
+//! The durability check: every batch that any replica has had below its high watermark stays in the log.
+//!
+//! That includes every batch that was acknowledged or that a consumer could read. After each step:
+//!
+//! - below its high watermark, each replica has the same batches as the ledger;
+//! - the current leader has every batch of the ledger.
+//!
+//! A batch is exempt in two cases only:
+//!
+//! 1. Two machines have lost that very batch, by a power cut before its fsync or with their disks.
+//! 2. The only member of the ISR and the ELRs has lost its disk, and no other machine had the batch. If that member
+//!    is restored from a backup, copies outside the ISR do not count: it looks as if it had only restarted.
+//!
+//! A loss stops counting once the batch is replicated again: the machine has registered again, the ISR has
+//! at least two members, and all of them have the batch.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use controller::MetadataImage;
+use protocol_codec::records::split_batches;
+use storage::{Log, TopicPartition};
+
+use super::machine::Stop;
+use super::process::{Process, incarnation_id};
+use super::world::{PARTITIONS, World, name, registration};
+use crate::replication::Partition;
+
+/// The batches of each partition on one machine, in offset order.
+pub(super) type Contents = [Vec<Batch>; PARTITIONS.len()];
+
+/// Identifies a batch in a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Batch {
+    pub(super) offset: i64,
+    pub(super) next_offset: i64,
+    leader_epoch: i32,
+    crc: u32,
+    pub(super) producer_id: i64,
+    pub(super) is_transactional: bool,
+    /// The value that a client wrote. `None` for markers and for the coordinator's records.
+    pub(super) value: Option<u64>,
+}
+
+/// The committed batches of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) committed: Vec<Batch>,
+    /// An exempt batch has really disappeared from the partition.
+    pub(super) has_lost_data: bool,
+    losses: BTreeMap<Batch, Loss>,
+    /// Counts how often `committed` was shortened.
+    rewinds: usize,
+}
+
+/// The faults that have destroyed copies of one batch.
+#[derive(Debug, Default)]
+struct Loss {
+    by_node: BTreeMap<usize, LostCopy>,
+    /// The second case of the module documentation applies.
+    is_lost_with_sole_member: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LostCopy {
+    /// The process that started after the fault.
+    incarnation: u64,
+    /// The fault restored a backup, or wiped the last copy of the batch.
+    is_irrecoverable: bool,
+}
+
+/// How many batches of the ledger a replica is known to have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cursor {
+    rewinds: usize,
+    matched: usize,
+}
+
+/// Returns the whole batches at the start of `bytes`.
+pub(super) fn parse(bytes: Bytes) -> impl Iterator<Item = Batch> {
+    split_batches(bytes).map_while(Result::ok).map(|batch| {
+        let header = batch.header();
+        let is_data = header.has_producer_id() && !header.attributes.is_control();
+        let value = is_data.then(|| {
+            let record = batch.view().records().unwrap().next().unwrap().unwrap();
+            u64::from_be_bytes(record.value.unwrap().try_into().unwrap())
+        });
+        Batch {
+            offset: header.base_offset,
+            next_offset: header.next_offset(),
+            leader_epoch: header.partition_leader_epoch,
+            crc: header.crc,
+            producer_id: header.producer_id,
+            is_transactional: header.attributes.is_transactional(),
+            value,
+        }
+    })
+}
+
+/// Returns the batches of `log` from offset `from` up to offset `to`.
+pub(super) fn read(log: &Log, mut from: i64, to: i64) -> Vec<Batch> {
+    let mut batches: Vec<Batch> = Vec::new();
+    while from < to {
+        batches.extend(parse(log.read(from, 1 << 20, to, true).unwrap().to_bytes().unwrap()));
+        let next = batches.last().map_or(from, |batch| batch.next_offset);
+        assert!(next > from, "{} has no batch at offset {from}", log.topic_partition());
+        from = next;
+    }
+    batches
+}
+
+fn holds(batches: &[Batch], batch: &Batch) -> bool {
+    batches.binary_search(batch).is_ok()
+}
+
+impl Loss {
+    fn is_exempt(&self) -> bool {
+        self.by_node.len() >= 2 || self.is_lost_with_sole_member
+    }
+}
+
+impl LostCopy {
+    /// Returns whether the node has registered with the controller since the fault.
+    fn is_noticed(self, node: usize, image: &MetadataImage) -> bool {
+        let broker = image.brokers.get(node as i32);
+        broker.is_some_and(|broker| broker.incarnation_id >= incarnation_id(self.incarnation))
+    }
+}
+
+impl Ledger {
+    fn is_exempt(&self, batch: &Batch) -> bool {
+        self.losses.get(batch).is_some_and(Loss::is_exempt)
+    }
+
+    /// Returns whether the guarantee permits the loss of `value` at `offset`.
+    pub(super) fn may_lose(&self, offset: i64, value: u64) -> bool {
+        let is_it = |batch: &Batch| (batch.offset, batch.value) == (offset, Some(value));
+        self.losses.iter().any(|(batch, loss)| is_it(batch) && loss.is_exempt())
+    }
+
+    /// Removes the batches from `index` on. Fails if one of them is not exempt.
+    fn rewind(&mut self, index: usize) -> Result<(), String> {
+        if let Some(batch) = self.committed[index..].iter().find(|batch| !self.is_exempt(batch)) {
+            let losers = self.losses.get(batch).map(|loss| Vec::from_iter(loss.by_node.keys()));
+            return Err(format!(
+                "lacks the committed {batch:?}; faults took it from nodes {losers:?}"
+            ));
+        }
+        tracing::info!("A permitted data loss begins at {:?}", self.committed[index]);
+        self.committed.truncate(index);
+        self.rewinds += 1;
+        self.has_lost_data = true;
+        Ok(())
+    }
+
+    fn check_leader(&mut self, log: &Log) -> Result<(), String> {
+        let Some(last) = self.committed.last() else { return Ok(()) };
+        let end = log.log_end_offset();
+        // The contents are compared when the high watermark passes them.
+        if end >= last.next_offset && log.epoch_for_offset(last.offset) == Some(last.leader_epoch) {
+            return Ok(());
+        }
+        let batches = read(log, 0, end);
+        let missing = self.committed.iter().position(|batch| !holds(&batches, batch));
+        missing.map_or(Ok(()), |index| self.rewind(index))
+    }
+
+    /// Compares the log below its high watermark with the ledger, and appends newly committed batches.
+    fn check_committed(&mut self, log: &Log, cursor: Cursor) -> Result<Cursor, String> {
+        let high_watermark = log.high_watermark();
+        let end_of =
+            |count: usize| self.committed[..count].last().map_or(0, |last| last.next_offset);
+        let is_valid = cursor.rewinds == self.rewinds && end_of(cursor.matched) <= high_watermark;
+        let mut matched = if is_valid { cursor.matched } else { 0 };
+        for batch in read(log, end_of(matched), high_watermark) {
+            match self.committed.get(matched) {
+                Some(known) if *known == batch => {}
+                Some(_) if self.is_exempt(&batch) => {
+                    // This replica has kept a batch that the partition has lost, and has yet to truncate.
+                    self.has_lost_data = true;
+                    break;
+                }
+                Some(_) => {
+                    self.rewind(matched)
+                        .map_err(|lacks| format!("has committed {batch:?} and {lacks}"))?;
+                    self.committed.push(batch);
+                }
+                None => self.committed.push(batch),
+            }
+            matched += 1;
+        }
+        Ok(Cursor { rewinds: self.rewinds, matched })
+    }
+}
+
+impl World {
+    pub(super) fn check_replica(
+        &self,
+        process: &Process,
+        partition: usize,
+        replica: &Partition,
+        log: &Log,
+    ) {
+        let is_current_leader = replica.is_leader()
+            && registration(&self.controller.image(), partition)
+                .is_some_and(|state| state.leader_epoch == replica.leadership().epoch);
+        let (mut ledger, cursor) =
+            (self.ledgers[partition].borrow_mut(), &process.cursors[partition]);
+        let checked = if is_current_leader { ledger.check_leader(log) } else { Ok(()) };
+        match checked.and_then(|()| ledger.check_committed(log, cursor.get())) {
+            Ok(next) => cursor.set(next),
+            Err(violation) => {
+                let role = if is_current_leader { "leader" } else { "replica" };
+                self.fail(format!("{role} {} of {} {violation}", process.node, name(partition)));
+            }
+        }
+    }
+
+    /// Returns what a machine holds now, on its disk or in its page cache.
+    pub(super) fn contents(&self, node: usize) -> Contents {
+        std::array::from_fn(|partition| self.batches_on(node, partition))
+    }
+
+    fn batches_on(&self, node: usize, partition: usize) -> Vec<Batch> {
+        let machine = self.machines[node].borrow();
+        let Some(process) = &machine.process else {
+            return machine.last_contents[partition].clone();
+        };
+        let (topic, number) = PARTITIONS[partition];
+        let log = process.logs.get(&TopicPartition::new(topic, number));
+        log.map_or_else(Vec::new, |log| read(&log, 0, log.log_end_offset()))
+    }
+
+    /// Records which batches a fault has taken from `node`. `before` is what the node held until the fault.
+    pub(super) fn note_loss(&self, node: usize, how: Stop, before: &Contents) {
+        let incarnation = self.machines[node].borrow().process.as_ref().unwrap().incarnation;
+        for (partition, before) in before.iter().enumerate() {
+            let on = |node| self.batches_on(node, partition);
+            let now: Vec<Vec<Batch>> = (0..self.scenario.nodes).map(on).collect();
+            let mut lost = before.iter().filter(|batch| !holds(&now[node], batch)).peekable();
+            if let Some(first) = lost.peek() {
+                tracing::info!(
+                    "Node {node} has lost {} from offset {}",
+                    name(partition),
+                    first.offset
+                );
+            }
+            for batch in lost {
+                let is_last_copy = !now.iter().any(|one| holds(one, batch));
+                let is_irrecoverable = how == Stop::Restore || how == Stop::Wipe && is_last_copy;
+                let losses = &mut self.ledgers[partition].borrow_mut().losses;
+                let loss = losses.entry(*batch).or_default();
+                loss.by_node.insert(node, LostCopy { incarnation, is_irrecoverable });
+            }
+            self.review_losses(partition);
+        }
+    }
+
+    /// Updates the exemptions after a fault or after a change of the partition's metadata.
+    pub(super) fn review_losses(&self, partition: usize) {
+        let (image, mut ledger) = (self.controller.image(), self.ledgers[partition].borrow_mut());
+        let Some(state) = registration(&image, partition).filter(|_| !ledger.losses.is_empty())
+        else {
+            return;
+        };
+        let members = [&state.isr[..], &state.eligible_leader_replicas, &state.last_known_elr];
+        if let [sole] = members.concat()[..] {
+            // A request that the node sent before the fault can make it the only member afterwards.
+            let node = sole as usize;
+            for loss in ledger.losses.values_mut() {
+                let copy = loss.by_node.get(&node).filter(|copy| copy.is_irrecoverable);
+                loss.is_lost_with_sole_member |=
+                    copy.is_some_and(|copy| !copy.is_noticed(node, &image));
+            }
+        }
+        if state.isr.len() >= 2 {
+            let on = |node: &i32| self.batches_on(*node as usize, partition);
+            let isr: Vec<Vec<Batch>> = state.isr.iter().map(on).collect();
+            ledger.losses.retain(|batch, loss| {
+                let is_noticed =
+                    loss.by_node.iter().all(|(node, copy)| copy.is_noticed(*node, &image));
+                !(is_noticed && isr.iter().all(|member| holds(member, batch)))
+            });
+        }
+    }
+}
