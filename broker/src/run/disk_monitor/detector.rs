@@ -92,7 +92,10 @@ mod tests {
 
     #[test]
     fn a_healthy_disk_is_never_probed() {
-        assert_eq!(transitions(|now| now % 4 != 0, |_| panic!("no call takes a second")), []);
+        assert_eq!(
+            transitions(|now| !now.is_multiple_of(4), |_| panic!("no call takes a second")),
+            []
+        );
     }
 
     #[test]
@@ -108,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_slow_probe_on_a_disk_that_completes_calls_is_not_a_hang() {
-        assert_eq!(transitions(|now| now % 10 != 0, |_| 1_000), []);
+        assert_eq!(transitions(|now| !now.is_multiple_of(10), |_| 1_000), []);
     }
 
     #[test]

@@ -56,10 +56,7 @@ fn a_share_partition_lives_as_in_kafka() {
         for version in 0..=1 {
             let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: -1 }];
             let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
-            let _ = session.ask(
-                version,
-                &summary::Request { group_id: group_id(), topics, ..Default::default() },
-            );
+            let _ = session.ask(version, &summary::Request { group_id: group_id(), topics });
         }
         for _ in 0..2 {
             let partitions = vec![delete::PartitionData { partition: 0 }];
