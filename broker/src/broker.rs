@@ -180,7 +180,7 @@ impl Broker {
         &self.held_back
     }
 
-    /// Returns what this broker knows about its connections to the rest of the cluster.
+    /// Returns the state of this broker's connections to the rest of the cluster.
     pub fn connectivity(&self) -> &Arc<Connectivity> {
         &self.parts.connectivity
     }

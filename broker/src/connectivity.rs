@@ -24,7 +24,7 @@ use crate::config::BrokerConfig;
 use detector::Detector;
 pub use detector::Status;
 
-/// What this broker knows about its connections to the rest of the cluster.
+/// The state of this broker's connections to the rest of the cluster.
 #[derive(Debug)]
 pub struct Connectivity {
     detector: Mutex<Detector>,

@@ -146,7 +146,7 @@ pub fn sweep() -> usize {
 fn sweep_ids(is_included: impl Fn(u64) -> bool) -> usize {
     let mut tasks = TASKS.lock();
     let stuck = tasks.extract_if(.., |id, entry| is_included(*id) && entry.is_stuck());
-    // The callbacks run under the lock, which is what `Registration` guarantees.
+    // The callbacks run under the lock, so none can run after its `Registration` is dropped.
     let abandon = |(_, entry): (u64, Entry)| {
         entry.task.0.is_abandoned.store(true, Ordering::Release);
         (entry.on_abandon)();

@@ -96,29 +96,29 @@ impl Network {
     /// What one node sends to another is lost from now on. What comes back is not.
     pub fn silence(&self, from: i32, to: i32) {
         let to = host(to);
-        let nobody = mac(BLACK_HOLE);
+        let unused_mac = mac(BLACK_HOLE);
         self.node(from)
-            .run(&format!("ip neigh replace {to} lladdr {nobody} dev eth0 nud permanent"));
+            .run(&format!("ip neigh replace {to} lladdr {unused_mac} dev eth0 nud permanent"));
     }
 
     /// Drops all traffic between a node and the other nodes. Clients still reach it.
     /// [`Network::mend`] on this node ends the fault.
     pub fn isolate(&self, number: i32) {
         let others = (1..).take(self.nodes.len()).filter(|other| *other != number);
-        // TCP needs both directions, so dropping what this node sends is enough.
+        // TCP needs both directions, so dropping this node's outgoing packets is enough.
         others.for_each(|other| self.silence(number, other));
     }
 
-    /// Drops what node `from` sends to one listener, given as `host:port`, on new and established
+    /// Drops the packets from node `from` to one listener, given as `host:port`, on new and established
     /// connections. [`Network::mend`] on `from` ends the fault.
     ///
     /// # Panics
     /// When the address has no port.
     pub fn block_listener(&self, from: i32, address: &str) {
         let (to, port) = address.rsplit_once(':').expect("host:port");
-        let (gateway, nobody, table) = (host(BLACK_HOLE), mac(BLACK_HOLE), BLACK_HOLE_TABLE);
+        let (gateway, unused_mac, table) = (host(BLACK_HOLE), mac(BLACK_HOLE), BLACK_HOLE_TABLE);
         let node = self.node(from);
-        node.run(&format!("ip neigh replace {gateway} lladdr {nobody} dev eth0 nud permanent"));
+        node.run(&format!("ip neigh replace {gateway} lladdr {unused_mac} dev eth0 nud permanent"));
         node.run(&format!("ip route replace default via {gateway} table {table}"));
         node.run(&format!("ip rule add to {to} ipproto tcp dport {port} table {table}"));
     }

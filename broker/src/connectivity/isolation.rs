@@ -97,7 +97,7 @@ fn update_coordinator<M: StateMachine>(coordinator: &CoordinatorRuntime<M>, part
     }
 }
 
-/// Returns whether a partition has probably elected a new leader that this broker has not heard of. Metadata
+/// Returns whether a partition has probably elected a new leader that is unknown to this broker. Metadata
 /// responses then report no leader, which makes clients request the metadata again.
 pub fn is_leader_stale(
     broker: &Broker,

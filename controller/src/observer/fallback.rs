@@ -59,11 +59,11 @@ pub(crate) async fn run(
 
 async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, rounds: u64) {
     let is_blocked = || handle.shared().rounds() == rounds && !handle.state().borrow().is_over();
-    let mut asked = handle.leader().filter(|leader| *leader != handle.node_id());
+    let mut next_voter = handle.leader().filter(|leader| *leader != handle.node_id());
     let (epoch, since) = (handle.quorum_status().leader_epoch, Instant::now());
     let mut has_warned = false;
     while is_blocked() {
-        let Some(voter) = asked.or_else(|| handle.next_to_ask(None)) else { return };
+        let Some(voter) = next_voter.or_else(|| handle.next_to_ask(None)) else { return };
         let request = fetch_request(handle, observer.image.last_applied, FETCH_WAIT);
         let response = handle.peers().fetch(voter, request).await.ok().filter(|response| {
             // While this node is still the leader, nothing can have been committed without it.
@@ -74,11 +74,11 @@ async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, 
             is_current && has_other_leader && is_blocked()
         });
         let Some(response) = response else {
-            asked = handle.next_to_ask(Some(voter));
+            next_voter = handle.next_to_ask(Some(voter));
             sleep(RETRY).await;
             continue;
         };
-        asked = Some(response.leader_id);
+        next_voter = Some(response.leader_id);
         if let Err(error) = observer.take(response) {
             tracing::error!(%error, "Cannot apply the metadata fetched from another voter");
             return;

@@ -1,5 +1,5 @@
-//! BrokerHeartbeat: a broker that lives is unfenced once it has caught up; one that wants to stop
-//! hands over first what it leads; a log directory that failed, is full or hangs loses its leaders.
+//! BrokerHeartbeat: unfences a broker once it has caught up, and moves leadership away from a broker
+//! that is shutting down and from a log directory that has failed, is full or hangs.
 
 use protocol_codec::Uuid;
 

@@ -154,7 +154,7 @@ impl Log {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// Tells the log what is committed. Who waits for that is called before this returns. If the log
+    /// Sets the committed offset, and runs the callbacks that wait for it before returning. If the log
     /// directory is hung, the change is deferred until the directory resumes.
     pub fn set_committed(self: &Arc<Self>, committed: Committed) {
         self.change_or_defer(move |log, writer| log.apply_committed(writer, committed));

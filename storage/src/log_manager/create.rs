@@ -70,7 +70,7 @@ impl LogManager {
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
         if !self.is_known(partition) {
-            (0..self.dirs.len()).try_for_each(|place| self.forget_old_log(partition, place))?;
+            (0..self.dirs.len()).try_for_each(|index| self.forget_old_log(partition, index))?;
         }
         self.get_or_insert(partition, topic_id, config, placement)
     }
@@ -85,10 +85,10 @@ impl LogManager {
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
         let is_new = !self.is_known(partition);
-        for (place, dir) in self.dirs.iter().enumerate() {
+        for (index, dir) in self.dirs.iter().enumerate() {
             if is_new && dir.checkpoints_may_mention(partition) {
                 let (manager, partition) = (Arc::clone(self), partition.clone());
-                let forget = move || manager.forget_old_log(&partition, place);
+                let forget = move || manager.forget_old_log(&partition, index);
                 dir.log_dir().io().run_unless_hung(forget).transpose()?;
             }
         }
@@ -164,10 +164,10 @@ impl LogManager {
     fn forget_old_log(
         &self,
         partition: &TopicPartition,
-        place: usize,
+        index: usize,
     ) -> Result<(), CreateLogError> {
-        let Some(dir) = self.dirs.get(place).filter(|dir| dir.is_online()) else { return Ok(()) };
-        if dir.checkpoints_mention(partition) && !self.write_checkpoints(place, dir) {
+        let Some(dir) = self.dirs.get(index).filter(|dir| dir.is_online()) else { return Ok(()) };
+        if dir.checkpoints_mention(partition) && !self.write_checkpoints(index, dir) {
             return Err(CreateLogError::NotCheckpointed { dir: dir.log_dir().path().to_owned() });
         }
         Ok(())

@@ -54,20 +54,20 @@ impl LogManager {
     /// returns, and its folder is renamed before the directory accepts appends again.
     pub fn delete_unless_hung(self: &Arc<Self>, partition: &TopicPartition, now_ms: i64) {
         let Some(found) = self.find(&self.logs.read(), partition) else { return };
-        let (place, manager, name) = (found.dir, Arc::clone(self), partition.clone());
+        let (index, manager, name) = (found.dir, Arc::clone(self), partition.clone());
         let delete = move || {
             if let Err(error) = manager.delete_found(&name, &found, now_ms) {
                 tracing::error!(partition = %name, %error, "Cannot delete a log that is no longer needed");
             }
         };
-        let Some((place, dir)) = place.and_then(|place| Some((place, self.dirs.get(place)?)))
+        let Some((index, dir)) = index.and_then(|index| Some((index, self.dirs.get(index)?)))
         else {
             return delete();
         };
         if dir.log_dir().io().run_unless_hung(delete).is_none() {
             let mut logs = self.logs.write();
             if self.take(&mut logs, partition).is_some() {
-                logs.deleting.insert(partition.clone(), place);
+                logs.deleting.insert(partition.clone(), index);
             }
         }
     }
@@ -86,7 +86,7 @@ impl LogManager {
             is_unsynced |= log.is_name_unsynced();
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let dir = found.dir.and_then(|place| self.dirs.get(place));
+        let dir = found.dir.and_then(|index| self.dirs.get(index));
         let renamed = dir.map(|dir| dir.rename(&found.path, |id| deleted_name(partition, id)));
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);

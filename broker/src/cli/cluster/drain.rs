@@ -149,7 +149,7 @@ impl DrainArgs {
             Some((partition, replicas)) if !self.allow_fewer_replicas => {
                 Err(Failure::new(format!(
                     "draining broker {} would lower the replication factor of {} partition(s), for example of \
-                 {partition} from {} to {others}; start or add another broker, or pass --allow-fewer-replicas",
+                     {partition} from {} to {others}; start or add another broker, or pass --allow-fewer-replicas",
                     self.broker,
                     leaving.shrinking.len(),
                     replicas.len()

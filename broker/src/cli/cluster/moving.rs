@@ -49,7 +49,7 @@ impl RackArgs {
             Some((partition, (before, after))) if !self.allow_fewer_racks => {
                 Err(Failure::new(format!(
                     "{} partition(s) would end up in fewer racks, for example {partition} in {after} instead of \
-                 {before}; start or add a broker in the missing rack, or pass --allow-fewer-racks",
+                     {before}; start or add a broker in the missing rack, or pass --allow-fewer-racks",
                     affected.count() + 1
                 )))
             }

@@ -41,7 +41,7 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
 }
 
 const NO_LEADER: &str = "no leader, so clients cannot read or write; start the brokers that have replicas (barnabas \
-                         cluster status names them). If they are gone for good, barnabas cluster elect --unclean \
+                         cluster status names them). If they are lost permanently, barnabas cluster elect --unclean \
                          elects the most complete running replica and can lose records";
 
 const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log directory with the \

@@ -89,8 +89,8 @@ impl Follower {
         broker_id: i32,
         broker_epoch: i64,
     ) -> Option<Self> {
-        // Of a newer registration this broker will hear, and the follower asks again. An epoch that
-        // is only claimed must not count: the follower's own would be refused as an older one.
+        // If the metadata is behind, the follower retries. An unverified epoch must not be recorded,
+        // because the follower's real epoch would then be rejected as older.
         let known = image.brokers.get(broker_id).filter(|known| known.epoch == broker_epoch)?;
         Some(Self { broker_id, broker_epoch, may_join: known.is_active() })
     }

@@ -29,7 +29,7 @@ pub(super) fn apply(
     }
     // A start has to look at the logs again.
     clean_shutdown::remove(fs, dir).map_err(failed)?;
-    // The repaired logs are no longer what a killed process wrote.
+    // A repair can remove records, so the next start must not count as clean.
     let marker = dir.join(RUNNING_MARKER_FILE);
     if fs.exists(&marker).map_err(failed)? {
         remove(fs, &marker)?;

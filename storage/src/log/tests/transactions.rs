@@ -66,7 +66,6 @@ fn overlapping(log: &Arc<Log>) {
     append(log, &batch(1, 5));
 }
 
-/// What a client's first batch of a transaction finds (KIP-890).
 /// Writes a commit marker of producer 1 that is for leader epoch 0.
 fn commit_attempt(
     log: &Arc<Log>,
@@ -108,6 +107,7 @@ fn a_delayed_marker_does_not_end_the_next_transaction() {
     assert!(matches!(error, AppendError::NotLeader { epoch: 0, .. }), "{error}");
 }
 
+/// What a client's first batch of a transaction finds (KIP-890).
 #[test]
 fn a_transaction_begins_only_while_its_coordinator_says_so() {
     let disk = Disk::new();

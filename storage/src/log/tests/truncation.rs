@@ -1,4 +1,4 @@
-//! What a follower's truncation leaves on disk.
+//! Tests of the files that a follower's truncation leaves on disk.
 
 use super::*;
 use crate::fs::{PowerCut, read_file};

@@ -2,7 +2,7 @@
 //!
 //! The tail of the segment that stays is copied, and later segments are renamed. The slow steps, the copy
 //! and the fsyncs, happen before the writer's lock is taken and before anything is removed. A full disk
-//! does not stop the truncation; the error in the log then says how many bytes were not kept.
+//! does not stop the truncation; the logged error then reports the number of discarded bytes.
 
 use std::io;
 use std::ops::Range;

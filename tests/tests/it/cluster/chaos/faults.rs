@@ -29,7 +29,7 @@ pub(super) enum Fault {
     CutOff,
     /// Clients reach the node, but the other nodes do not.
     Isolate,
-    /// What the node sends to one other node is lost.
+    /// The node's packets to one other node are dropped.
     Silence,
     /// The node's link is slow.
     SlowDown,
@@ -37,7 +37,7 @@ pub(super) enum Fault {
 
 impl Fault {
     /// Returns the faults that this machine can inject. Kills and clean stops appear twice, because their overlap
-    /// with a power cut is what tests the choice of the next leader.
+    /// with a power cut tests the choice of the next leader.
     pub(super) fn available(has_network: bool, has_disks: bool) -> Vec<Self> {
         use Fault::*;
         let mut faults = vec![Kill, Kill, Stop, Stop, Freeze, Wipe, Clock];
