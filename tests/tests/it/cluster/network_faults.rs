@@ -4,6 +4,8 @@
 
 mod clients;
 
+use std::time::{Duration, Instant};
+
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::metadata::MetadataResponsePartition;
 use protocol_codec::messages::{find_coordinator, heartbeat, metadata, produce};
@@ -24,6 +26,9 @@ const PRODUCE_VERSION: i16 = 9;
 
 /// Longer than any recovery in these tests, and shorter than the default `replica.lag.time.max.ms`.
 const PRODUCE_TIMEOUT_MS: i32 = 25_000;
+
+/// Several rounds of preferred leader election, at one round per second.
+const ELECTION_ROUNDS: Duration = Duration::from_secs(3);
 
 /// Starts a cluster on its own network. Returns `None` without the privileges for that.
 fn start(properties: &[(&str, &str)]) -> Option<Cluster> {
@@ -167,8 +172,10 @@ fn a_leader_that_no_follower_reaches_hands_over_until_the_fault_ends() {
     let epoch = partition(&cluster, leader).leader_epoch;
     // The old leader can still fetch, so it rejoins the ISR and is a candidate for preferred leader election.
     cluster.wait_until_whole();
-    // Each round takes at least 50 ms, so these span more than one election interval.
-    (0..25).for_each(|_| clients.wait_for_progress());
+    let rejoined = Instant::now();
+    while rejoined.elapsed() < ELECTION_ROUNDS {
+        clients.wait_for_progress();
+    }
     assert_eq!(partition(&cluster, leader).leader_epoch, epoch, "leadership moved again");
 
     followers.iter().for_each(|follower| cluster.network().mend(*follower));
