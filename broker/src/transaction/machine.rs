@@ -62,6 +62,8 @@ pub struct Machine {
 pub(super) enum TimerKey {
     /// A transaction has been open for as long as its producer allowed.
     Timeout(StrBytes),
+    /// A transaction was loaded in a Prepare state.
+    Resume(StrBytes),
     /// Parked requests have waited long enough.
     Patience(StrBytes),
     /// What is finished is written down.
@@ -110,11 +112,11 @@ impl StateMachine for Machine {
 
     /// What was decided goes on, and what is open has the rest of its time.
     fn on_loaded(&mut self, now: Now) -> Outcome {
-        let mut out = Outcome::default();
         for (id, transaction) in self.transactions.busy() {
             match transaction.state {
-                TransactionState::Prepare(decision) => {
-                    out.orders.push(markers(id, transaction, decision));
+                // A timer fires only while enough replicas are in sync for the write.
+                TransactionState::Prepare(_) => {
+                    self.timers.set(TimerKey::Resume(id.clone()), now.ms);
                 }
                 TransactionState::Ongoing => {
                     let timeout_ms = i64::from(transaction.timeout_ms);
@@ -128,7 +130,7 @@ impl StateMachine for Machine {
             }
         }
         self.arm_cleanup(now);
-        out
+        Outcome::default()
     }
 
     fn handle(&mut self, now: Now, event: Event) -> Outcome {
@@ -147,6 +149,7 @@ impl StateMachine for Machine {
         while let Some(timer) = self.timers.pop_due(now.ms) {
             match timer {
                 TimerKey::Timeout(id) => self.time_out(now, &mut out, &id),
+                TimerKey::Resume(id) => self.resume(&mut out, &id),
                 TimerKey::Patience(id) => self.give_up(&mut out, &id),
                 TimerKey::Finished => self.write_finished(&mut out),
                 TimerKey::Cleanup => self.clean_up(now, &mut out),

@@ -130,6 +130,7 @@ impl World {
         self.orders.clear();
         let outcome = self.machine.on_loaded(self.now);
         self.take(outcome);
+        self.pass(0);
     }
 
     fn state(&self) -> TransactionState {
@@ -304,8 +305,10 @@ fn what_was_decided_goes_on_after_a_restart() {
     assert_eq!(world.add(producer, 3), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
     let told = world.orders.clone();
+    let written = world.log.len();
     world.restart();
     assert_eq!(world.orders, told);
+    assert_eq!(world.log.len(), written + 1, "the markers wait for a record of the new epoch");
     let again = world.end(producer, Decision::Commit).unwrap_err();
     world.finish();
     assert_eq!(world.answer(again), goes_on(producer).ok());

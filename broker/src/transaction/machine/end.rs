@@ -90,6 +90,18 @@ impl Machine {
         self.write(out, id, next);
     }
 
+    /// Orders the markers of a transaction that an earlier coordinator decided.
+    ///
+    /// The decision is committed again first. Another replica may hold an uncommitted Complete record at this
+    /// offset. If that replica became the coordinator, it would write no marker in its epoch, and a delayed marker
+    /// of this epoch could end the producer's next transaction.
+    pub(super) fn resume(&mut self, out: &mut Outcome, id: &StrBytes) {
+        let Some(transaction) = self.transactions.get(id).map(Cow::into_owned) else { return };
+        let TransactionState::Prepare(decision) = transaction.state else { return };
+        out.orders.push(markers(id, &transaction, decision));
+        self.write(out, id, transaction);
+    }
+
     /// All partitions know. Whoever waited for that is handled now.
     pub(super) fn finished(
         &mut self,

@@ -13,6 +13,9 @@
 //! | is for an earlier leader epoch, broker process or topic | its [`MarkerTarget`] |
 //! | is for the leader that wrote the marker | its [`MarkerAttempt`], which is not above that marker's |
 //!
+//! The first row holds because a coordinator commits the decision in its own epoch before it sends a marker, so
+//! each later coordinator either writes a marker too or finds that the earlier one completed.
+//!
 //! The leader keeps the last attempt in memory only. That is sufficient because everything that
 //! discards this memory also changes the target, except for the expiry of the producer ID.
 
