@@ -52,11 +52,15 @@ fn change_for_report(
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     if partition.leader == NO_LEADER {
         update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
-    } else if partition.leader == broker_id
-        && !leadership::has_directory(image, partition, broker_id)
-    {
-        // A sole replica stays the leader across a restart, even if its log directory is gone.
+    } else if (partition.leader, partition.leader_epoch) != (broker_id, log.leader_epoch) {
+        return None;
+    } else if partition.replicas.len() > 1 {
+        // The leader cannot open its log, so it must not be elected from the ELR again.
         update.isr.retain(|id| *id != broker_id);
+        update.lost = Some(broker_id);
+    } else if !leadership::has_directory(image, partition, broker_id) {
+        // A sole replica stays the leader across a restart, even if its log directory is gone.
+        update.isr.clear();
     } else {
         return None;
     }
