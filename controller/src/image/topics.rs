@@ -80,6 +80,12 @@ impl PartitionRegistration {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
     }
 
+    /// Returns whether this broker's replica may be needed to recover the committed records: it is in the ISR, the
+    /// ELR or the last known ELR.
+    pub fn is_holder(&self, broker_id: i32) -> bool {
+        self.is_safe(broker_id) || self.last_known_elr.contains(&broker_id)
+    }
+
     /// Returns whether the ELR or the last known ELR has members. The leader commits nothing until both are empty.
     pub fn has_elr(&self) -> bool {
         !self.eligible_leader_replicas.is_empty() || !self.last_known_elr.is_empty()

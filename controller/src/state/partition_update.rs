@@ -176,7 +176,7 @@ impl<'a> PartitionUpdate<'a> {
         for id in outside {
             if current.is_safe(id) && self.lost != Some(id) {
                 self.elr.push(id);
-            } else if current.is_safe(id) || current.last_known_elr.contains(&id) {
+            } else if current.is_holder(id) {
                 self.last_known_elr.push(id);
             }
         }

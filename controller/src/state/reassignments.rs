@@ -15,7 +15,7 @@ use crate::command::{
     AlterPartitionReassignments, ApiError, PartitionRef, PartitionResult, Reassignment,
 };
 use crate::image::MetadataImage;
-use crate::image::topics::{PartitionRegistration, TopicImage};
+use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 use crate::record::MetadataRecord;
 
 /// Each partition succeeds or fails alone.
@@ -94,7 +94,7 @@ pub(super) fn reassign(
 ) -> Option<MetadataRecord> {
     // What an earlier move was adding counts as a replica only once it has been in sync.
     let is_there = |id: &i32| {
-        let joins = partition.adding_replicas.contains(id) && !partition.is_safe(*id);
+        let joins = partition.adding_replicas.contains(id) && !partition.is_holder(*id);
         partition.replicas.contains(id) && !joins
     };
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
@@ -121,8 +121,9 @@ fn cancel(
     }
     let config = context.rules.election(&image.configs, &topic.name);
     let stays = |id: &i32| !adding.contains(id);
-    let is_unclean = adding.iter().any(|id| partition.is_safe(*id))
-        && !partition.replicas.iter().any(|id| stays(id) && partition.is_safe(*id));
+    let is_unclean = adding.iter().any(|id| partition.is_holder(*id))
+        && (partition.leader == NO_LEADER
+            || !partition.replicas.iter().any(|id| stays(id) && partition.is_safe(*id)));
     if is_unclean && !config.unclean {
         return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,

@@ -119,7 +119,7 @@ impl Replica {
         });
         Replica {
             id,
-            is_holder: partition.is_safe(id) || partition.last_known_elr.contains(&id),
+            is_holder: partition.is_holder(id),
             is_new: partition.adding_replicas.contains(&id),
             is_active: image.brokers.is_active(id),
             log,
