@@ -9,7 +9,8 @@
 //! | unique mount ID (Linux 6.8 and later) | the volume is remounted, which includes a container restart |
 //! | inode and change time of `meta.properties` | the directory is replaced or copied over |
 //!
-//! A restore that skips unchanged files, such as rsync, is detected by the timestamps of the active segments.
+//! A restore that skips unchanged files, such as rsync, is detected by the timestamps of the active segments and
+//! of the directory. File systems that can be rolled back in place, such as ZFS and NFS, get no marker.
 //!
 //! The marker is only an optimization. Without a valid one the controller compares the logs of the replicas
 //! (KIP-966), so every error here means "not proven" and the file is never fsynced. It describes the real file
@@ -20,7 +21,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statfs, statx};
 
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
@@ -34,10 +35,17 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
 const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 
+/// The `statfs` types of ext4, XFS, Btrfs, tmpfs and overlayfs.
+const SUPPORTED_FILE_SYSTEMS: [u32; 5] =
+    [0xEF53, 0x5846_5342, 0x9123_683E, 0x0102_1994, 0x794C_7630];
+
+/// The timestamps that one system call sets on a directory and on its entry differ by less than this.
+const TIMESTAMP_TOLERANCE_NS: i128 = 10_000_000;
+
 /// Marks `dir` as in use by the broker registration `broker_epoch`.
 ///
 /// # Errors
-/// The file cannot be written, or the kernel has no unique mount IDs (`Unsupported`).
+/// The file cannot be written, or the kernel or the file system cannot give the proof (`Unsupported`).
 pub fn write(dir: &Path, broker_epoch: i64) -> io::Result<()> {
     let content = format!("{}broker.epoch={broker_epoch}\n", identity(dir)?);
     fs::write(dir.join(RUNNING_MARKER_FILE), content)
@@ -65,26 +73,28 @@ pub fn remove(dir: &Path) -> io::Result<()> {
 fn take_one(dir: &Path) -> Option<i64> {
     let path = dir.join(RUNNING_MARKER_FILE);
     let (content, marker) = (fs::read_to_string(&path), fs::metadata(&path));
+    let has_lost_entry = has_lost_entry(dir);
     remove(dir).ok()?;
     let content = content.ok()?;
     let epoch = content.strip_prefix(&identity(dir).ok()?)?.strip_prefix("broker.epoch=")?;
-    let is_restored = has_restored_segment(dir, &marker.ok()?).ok()?;
+    let is_restored = has_restored_segment(dir, &marker.ok()?).ok()? || has_lost_entry.ok()?;
     epoch.strip_suffix('\n')?.parse().ok().filter(|_| !is_restored)
 }
 
 fn identity(dir: &Path) -> io::Result<String> {
     let boot_id = fs::read_to_string(BOOT_ID)?;
     let mount = statx(CWD, dir, AtFlags::empty(), MOUNT_ID_UNIQUE)?;
-    if mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
+    let is_supported = SUPPORTED_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u32));
+    if !is_supported || mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
         return Err(io::ErrorKind::Unsupported.into());
     }
     let anchor = fs::metadata(dir.join(META_PROPERTIES_FILE))?;
-    let (seconds, nanos) = changed(&anchor);
     Ok(format!(
-        "version=0\nboot.id={}\nmount.id={}\ninode={}\nctime={seconds}.{nanos:09}\n",
+        "version=0\nboot.id={}\nmount.id={}\ninode={}\nctime={}\n",
         boot_id.trim(),
         mount.stx_mnt_id,
         anchor.ino(),
+        changed(&anchor),
     ))
 }
 
@@ -98,12 +108,22 @@ fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
         }
         let Some(segment) = active_segment(&entry.path())? else { continue };
         let segment = fs::metadata(segment)?;
-        let modified = (segment.mtime(), segment.mtime_nsec());
-        if changed(&segment) >= changed(marker) && changed(&segment) != modified {
+        if changed(&segment) >= changed(marker) && changed(&segment) != modified(&segment) {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Returns whether the last change to `dir` removed an entry, such as a partition's folder, or restored the
+/// directory's timestamps. Creating or renaming an entry also sets the change time of that entry.
+fn has_lost_entry(dir: &Path) -> io::Result<bool> {
+    let mut newest_entry = 0;
+    for entry in fs::read_dir(dir)? {
+        newest_entry = changed(&entry?.metadata()?).max(newest_entry);
+    }
+    let dir = fs::metadata(dir)?;
+    Ok(changed(&dir) > newest_entry + TIMESTAMP_TOLERANCE_NS || changed(&dir) != modified(&dir))
 }
 
 fn active_segment(partition: &Path) -> io::Result<Option<PathBuf>> {
@@ -117,20 +137,26 @@ fn active_segment(partition: &Path) -> io::Result<Option<PathBuf>> {
     Ok(newest)
 }
 
-fn changed(file: &Metadata) -> (i64, i64) {
-    (file.ctime(), file.ctime_nsec())
+/// Returns the change time in nanoseconds since 1970.
+fn changed(file: &Metadata) -> i128 {
+    i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec())
+}
+
+/// Returns the modification time in nanoseconds since 1970.
+fn modified(file: &Metadata) -> i128 {
+    i128::from(file.mtime()) * 1_000_000_000 + i128::from(file.mtime_nsec())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
+    use std::time::{Duration, SystemTime};
 
     use super::*;
 
     const SEGMENT: &str = "t-0/00000000000000000000.log";
 
     /// Returns the result of `take` after a process in epoch 7 appended a record and `change` ran. The outer
-    /// `None` means that the kernel has no unique mount IDs.
+    /// `None` means that this machine does not support the marker.
     fn epoch_after(change: impl FnOnce(&Path)) -> Option<Option<i64>> {
         let root = tempfile::tempdir().unwrap();
         let dirs = ["a", "b"].map(|name| root.path().join(name));
@@ -161,11 +187,16 @@ mod tests {
 
     #[test]
     fn a_reboot_remount_or_restore_of_one_directory_proves_nothing() {
-        let changes: [fn(&Path); 6] = [
+        let changes: [fn(&Path); 7] = [
             |dir| edit_marker(dir, "boot.id=", "boot.id=0"),
             |dir| edit_marker(dir, "mount.id=", "mount.id=1"),
             |dir| edit_marker(dir, "broker.epoch=7", "broker.epoch=6"),
             |dir| remove(dir).unwrap(),
+            |dir| {
+                // The clock must pass the tolerance, as it does before an operator acts.
+                std::thread::sleep(Duration::from_millis(30));
+                fs::remove_dir_all(dir.join("t-0")).unwrap();
+            },
             |dir| {
                 fs::write(dir.join("copy"), "").unwrap();
                 fs::rename(dir.join("copy"), dir.join(META_PROPERTIES_FILE)).unwrap();

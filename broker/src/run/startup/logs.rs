@@ -83,10 +83,10 @@ pub(super) fn open_logs(
     Ok((logs, report))
 }
 
-/// Writes the markers that let the next process skip unclean recovery if this one is killed. A node without
-/// a controller listener has no other replicas to compare logs with.
+/// Writes the markers that let the next process skip unclean recovery if this one is killed. A controller without
+/// a controller listener is a single node and has no other replicas to compare logs with.
 pub(super) fn mark_running(config: &BrokerConfig, broker_epoch: i64) {
-    if config.listeners.controller.is_empty() {
+    if config.roles.is_controller() && config.listeners.controller.is_empty() {
         return;
     }
     for dir in settings::data_dirs(config).log_dirs {

@@ -1,7 +1,9 @@
 //! Overlapping failures after which no replica is known to be complete (unclean recovery, KIP-966).
 
+use std::io::ErrorKind;
 use std::process::Command;
 
+use storage::files::running_marker;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::disk::LoopDisk;
@@ -41,7 +43,7 @@ fn start(cluster: &mut Cluster, ids: &[i32]) {
 
 /// Makes the next start of a killed node unclean, as a container restart does.
 fn remove_running_marker(cluster: &Cluster, id: i32) {
-    storage::files::running_marker::remove(&cluster.data_of(id)).expect("the marker is removable");
+    running_marker::remove(&cluster.data_of(id)).expect("the marker is removable");
 }
 
 /// Node 1 is stopped, node 2 loses power, and node 3 has every record but returns last.
@@ -99,6 +101,13 @@ fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
 
 #[test]
 fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
+    let probe = tempfile::tempdir().expect("a temporary directory");
+    if running_marker::write(probe.path(), 0)
+        .is_err_and(|error| error.kind() == ErrorKind::Unsupported)
+    {
+        println!("SKIPPED: this kernel or file system does not support the running marker");
+        return;
+    }
     let mut cluster = Cluster::start(&[]);
     let mut load = create_and_produce(&cluster);
     cluster.stop(1);
@@ -106,12 +115,6 @@ fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
     cluster.freeze(2);
     cluster.kill(3);
     cluster.kill(2);
-    if !cluster.data_of(2).join(storage::files::running_marker::RUNNING_MARKER_FILE).exists() {
-        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").expect("Linux");
-        let version: Vec<u32> = release.split('.').map_while(|part| part.parse().ok()).collect();
-        assert!(version < vec![6, 8], "Linux {release} supports the marker, but there is none");
-        return;
-    }
     start(&mut cluster, &[1, 2]);
     produce(&mut load);
     load.check(&cluster.bootstrap());
