@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 /// A task is abandoned when it has not completed a poll after this many sweeps.
-const MISSED_SWEEPS_MAX: u32 = 3;
+const MISSED_SWEEPS_MAX: u32 = 5;
 
 /// One entry for each connection, replica fetcher and transaction marker write.
 static TASKS: Mutex<BTreeMap<u64, Entry>> = Mutex::new(BTreeMap::new());

@@ -77,9 +77,12 @@ pub enum Command {
         wish: BrokerWish,
         /// Its log directories that failed since it started.
         offline_dirs: Vec<Uuid>,
-        /// Its log directories that temporarily refuse appends, because they are full or hung.
+        /// Its log directories that have no free space.
         #[serde(default)]
         full_dirs: Vec<Uuid>,
+        /// The log directories whose disk does not respond.
+        #[serde(default)]
+        hung_dirs: Vec<Uuid>,
         /// Empty from brokers of earlier releases.
         #[serde(default)]
         links: LinkReport,

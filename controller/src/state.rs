@@ -109,10 +109,18 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
             wish,
             ref offline_dirs,
             ref full_dirs,
+            ref hung_dirs,
             ..
         } => {
-            let heartbeat =
-                Heartbeat { broker_id, broker_epoch, applied, wish, offline_dirs, full_dirs };
+            let heartbeat = Heartbeat {
+                broker_id,
+                broker_epoch,
+                applied,
+                wish,
+                offline_dirs,
+                full_dirs,
+                hung_dirs,
+            };
             Outcome::BrokerHeartbeat(heartbeat::decide(image, &heartbeat, context, out))
         }
         Command::AlterPartition { broker_id, broker_epoch, ref partitions } => {

@@ -276,11 +276,19 @@ impl LogManager {
         online.filter_map(|dir| dir.directory_id).collect()
     }
 
-    /// Returns the IDs of the directories that temporarily refuse appends, because they are full or hung.
+    /// Returns the IDs of the directories that have no free space and are not hung.
     pub fn full_directory_ids(&self) -> Vec<Uuid> {
-        let full =
-            self.dirs.iter().filter(|dir| dir.is_online() && dir.log_dir().refuses_appends());
-        full.filter_map(|dir| dir.directory_id).collect()
+        self.online_directory_ids_where(|dir| dir.is_full() && !dir.is_hung())
+    }
+
+    /// Returns the IDs of the directories whose disk does not respond.
+    pub fn hung_directory_ids(&self) -> Vec<Uuid> {
+        self.online_directory_ids_where(LogDir::is_hung)
+    }
+
+    fn online_directory_ids_where(&self, matches: impl Fn(&LogDir) -> bool) -> Vec<Uuid> {
+        let dirs = self.dirs.iter().filter(|dir| dir.is_online() && matches(dir.log_dir()));
+        dirs.filter_map(|dir| dir.directory_id).collect()
     }
 
     /// Returns all configured log directories.

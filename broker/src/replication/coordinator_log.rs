@@ -75,7 +75,8 @@ impl ReplicaLog {
         write: &Write,
     ) -> Result<Option<(Arc<storage::Log>, i64)>, NotAppended> {
         let partition = self.led(partition, epoch).ok_or(AppendError::NotLeader)?;
-        if partition.is_hung() {
+        // A suspension has closed the shard, so its append must not wait for the disk.
+        if partition.is_hung() && !partition.is_suspended() {
             return Err(NotAppended::Hung);
         }
         let (log, leadership) = partition.leader_log(-1).map_err(|_| AppendError::NotLeader)?;

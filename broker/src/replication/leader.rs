@@ -261,6 +261,12 @@ impl LeaderState {
         (before != self.isr).then(|| IsrChanged { before, now: self.isr.clone(), reasons })
     }
 
+    /// Lowers the start of this epoch to `log_end`. A truncation that was blocked by a hung disk can complete
+    /// after the election.
+    pub fn limit_epoch_start(&mut self, log_end: i64) {
+        self.epoch_start = self.epoch_start.min(log_end);
+    }
+
     /// Whether what earlier leaders wrote may not be committed yet, as far as this one knows: until
     /// then it cannot say what the latest offset is (KIP-207).
     pub fn is_behind_epoch(&self, high_watermark: i64) -> bool {

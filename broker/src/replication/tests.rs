@@ -43,6 +43,7 @@ impl Scene {
             wish: BrokerWish::Serve,
             offline_dirs: vec![],
             full_dirs: vec![],
+            hung_dirs: vec![],
             links: LinkReport::default(),
         };
         controller.submit(heartbeat).await.unwrap();

@@ -244,6 +244,7 @@ impl Membership {
             wish,
             offline_dirs: self.offline_dirs(),
             full_dirs: self.logs.full_directory_ids(),
+            hung_dirs: self.logs.hung_directory_ids(),
             links: self.connectivity.report(),
         };
         match self.controller.submit(heartbeat).await? {

@@ -19,6 +19,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) wish: BrokerWish,
     pub(super) offline_dirs: &'a [Uuid],
     pub(super) full_dirs: &'a [Uuid],
+    pub(super) hung_dirs: &'a [Uuid],
 }
 
 pub(super) fn decide(
@@ -43,8 +44,11 @@ pub(super) fn decide(
             Ok(HeartbeatState { fenced: false, ..state })
         }
         BrokerWish::Serve => {
-            for directory in heartbeat.full_dirs {
-                let event = BrokerEvent::FillsDirectory(broker_id, *directory);
+            let full =
+                heartbeat.full_dirs.iter().map(|id| BrokerEvent::FillsDirectory(broker_id, *id));
+            let hung =
+                heartbeat.hung_dirs.iter().map(|id| BrokerEvent::HangsDirectory(broker_id, *id));
+            for event in full.chain(hung) {
                 leadership::follow(image, context, event, out);
             }
             Ok(state)

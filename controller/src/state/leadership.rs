@@ -22,6 +22,8 @@ pub(super) enum BrokerEvent {
     /// Nothing can be written in one of its log directories, but what there is can be read: it gives up what
     /// others can go on with.
     FillsDirectory(i32, Uuid),
+    /// One of its log directories does not respond. It gives up each partition that another replica can lead.
+    HangsDirectory(i32, Uuid),
     /// It has stopped, whether anybody saw it or not, and is about to return with all it had.
     Restarts(i32),
     /// It is about to return and may have lost something: no partition counts on it (KIP-966).
@@ -52,9 +54,17 @@ pub(super) fn follow(
             continue;
         }
         let may_lead = |id| event.allows(id) && may_lead(image, partition, id, event.returning());
-        if matches!(event, BrokerEvent::FillsDirectory(..))
-            && !partition.isr.iter().any(|id| may_lead(*id))
-        {
+        let can_lead = |ids: &[i32]| ids.iter().any(|id| may_lead(*id));
+        let has_successor = match event {
+            // A full leader still serves reads, and two full replicas must not take turns.
+            BrokerEvent::FillsDirectory(..) => can_lead(&partition.isr),
+            BrokerEvent::HangsDirectory(id, _) => {
+                can_lead(&partition.isr)
+                    || partition.isr == [id] && can_lead(&partition.eligible_leader_replicas)
+            }
+            _ => true,
+        };
+        if !has_successor {
             continue;
         }
         let config = context.rules.election(&image.configs, &topic.name);
@@ -107,6 +117,7 @@ impl BrokerEvent {
                 counts_on(id) || partition.eligible_leader_replicas.contains(&id)
             }
             BrokerEvent::LosesDirectory(id, directory)
+            | BrokerEvent::HangsDirectory(id, directory)
             | BrokerEvent::FillsDirectory(id, directory) => {
                 counts_on(id) && partition.directory(id) == Some(directory)
             }
@@ -119,6 +130,7 @@ impl BrokerEvent {
         match self {
             BrokerEvent::Leaves(id)
             | BrokerEvent::LosesDirectory(id, _)
+            | BrokerEvent::HangsDirectory(id, _)
             | BrokerEvent::FillsDirectory(id, _)
             | BrokerEvent::Restarts(id)
             | BrokerEvent::RestartsUnclean(id) => id != broker_id,

@@ -99,6 +99,7 @@ impl Partition {
         let mut followers = self.followers.lock();
         let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return };
         let now_ms = self.shared.clock.monotonic_ms();
+        state.limit_epoch_start(log.log_end_offset());
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let min_isr = min_isr.min(self.replication().replicas);
         log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {

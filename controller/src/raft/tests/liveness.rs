@@ -43,6 +43,7 @@ fn heartbeat(world: &mut World, broker_id: i32, applied: u64) {
         wish: BrokerWish::Serve,
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
+        hung_dirs: Vec::new(),
         links: LinkReport::default(),
     };
     submit(world, heartbeat);

@@ -343,15 +343,16 @@ fn bypass(words: &[&str]) -> Command {
     Command::BypassLinks(bypass)
 }
 
-/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13]`; without `applied` it knows everything.
+/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14]`; without `applied` it knows everything.
 fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
     let (mut applied, mut wish) = (u64::MAX, BrokerWish::Serve);
-    let (mut offline_dirs, mut full_dirs) = (Vec::new(), Vec::new());
+    let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
     let directories = |dirs: &str| dirs.split(',').map(|dir| directory(number(dir))).collect();
     for word in words {
         match word.split_once('=') {
             Some(("applied", index)) => applied = number(index),
             Some(("offline", dirs)) => offline_dirs = directories(dirs),
+            Some(("hung", dirs)) => hung_dirs = directories(dirs),
             Some(("full", dirs)) => full_dirs = directories(dirs),
             None if *word == "shut-down" => wish = BrokerWish::ShutDown,
             None if *word == "stale" => {}
@@ -365,6 +366,7 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
         wish,
         offline_dirs,
         full_dirs,
+        hung_dirs,
         links: LinkReport::default(),
     }
 }
