@@ -133,18 +133,6 @@ impl Cluster {
         &self.member(id).controller
     }
 
-    /// Sets a key for one node, from its next start on.
-    pub fn set_property(&mut self, id: i32, key: &str, value: &str) {
-        let node = &mut self.members[index(id)].node;
-        *node = std::mem::take(node).with(key, value);
-    }
-
-    /// Returns the log directory of a node.
-    #[must_use]
-    pub fn log_dir_of(&self, id: i32) -> PathBuf {
-        self.member(id).node.data()
-    }
-
     /// Gives a node that never ran a disk of its own.
     pub fn move_to(&mut self, id: i32, disk: &Path) {
         self.members[index(id)].node.move_to(disk);

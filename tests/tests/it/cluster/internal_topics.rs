@@ -62,7 +62,7 @@ fn too_few_replicas_are_reported_with_a_fix_that_works() {
     assert!(report.contains(&fix), "{report}");
 
     cluster.stop_together(&NODES);
-    NODES.into_iter().for_each(|id| cluster.set_property(id, KEY, "3"));
+    NODES.into_iter().for_each(|id| cluster.configure(id, KEY, "3"));
     cluster.start_all();
     wait_for_replicas(&cluster, 3);
 }

@@ -31,7 +31,7 @@ fn truncation_below_the_high_watermark_is_reported_and_keeps_the_records() {
         ("log.retention.ms", "-1"),
     ]);
     let http = format!("127.0.0.1:{}", free_port());
-    cluster.set_property(1, "barnabas.http.listeners", &format!("http://{http}"));
+    cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, &[1, 2]);
     produce(&cluster, 1, "replicated");
@@ -49,7 +49,7 @@ fn truncation_below_the_high_watermark_is_reported_and_keeps_the_records() {
     let metric = "barnabas_log_truncations_below_high_watermark_total";
     assert_eq!(value(&scrape(&http), metric), Some(1.0));
 
-    let files = std::fs::read_dir(cluster.log_dir_of(1).join(format!("{TOPIC}-0"))).unwrap();
+    let files = std::fs::read_dir(cluster.data_of(1).join(format!("{TOPIC}-0"))).unwrap();
     let files = files.map(|entry| entry.unwrap().path());
     let kept = files.filter(|path| path.to_string_lossy().contains(".log.cut-"));
     let mut dump = Command::new(barnabas_binary());

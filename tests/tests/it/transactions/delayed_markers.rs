@@ -36,7 +36,7 @@ impl Setup {
         ]);
         let proxy = Proxy::start(cluster.bootstrap_of(LEADER), ApiKey::WriteTxnMarkers);
         let advertised = format!("PLAINTEXT://{}", proxy.address());
-        cluster.set_property(LEADER, "advertised.listeners", &advertised);
+        cluster.configure(LEADER, "advertised.listeners", &advertised);
         cluster.start_all();
         cluster.wait_until_whole();
         let mut client = Client::connect(&cluster.bootstrap_of(COORDINATOR));
