@@ -95,6 +95,11 @@ impl Partition {
     /// Tells the log what is committed, and has the controller asked if the ISR should change. To be
     /// called when anything may have changed, and from time to time.
     pub fn look_at_followers(self: &Arc<Self>) {
+        // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
+        // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
+        if self.shared.epoch.get() < 0 {
+            return;
+        }
         let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return };
         let mut followers = self.followers.lock();
         let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return };
