@@ -65,8 +65,8 @@ mod tests {
     use crate::context::{ConnectionInfo, ListenerInfo, ListenerKind};
     use crate::quota::{Quota, Usage};
 
-    #[test]
-    fn who_has_a_quota_is_shown_with_what_he_uses() {
+    #[tokio::test(start_paused = true)]
+    async fn the_usage_of_a_client_with_a_quota_is_exported() {
         let config = BrokerConfig::load(&Sources::default()).unwrap().config;
         let quotas = Quotas::new(Clock::new(), &config);
         let key = QuotaKey::ProducerByteRate.name().into();
