@@ -7,9 +7,9 @@ use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
 use super::{Context, checked_broker, internal_topics};
 use crate::command::{ApiError, RegisterBroker, ReplicaDirectory};
-use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
+use crate::image::{MetadataImage, apply};
 use crate::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 
 /// A broker starts fenced, and as one that has just stopped: what others can lead, they lead.
@@ -168,8 +168,12 @@ pub(super) fn unfence(
     if !checked_broker(image, broker_id, broker_epoch)?.fenced {
         return Ok(());
     }
+    let first = out.len();
     leadership::follow(image, context, BrokerEvent::Returns(broker_id), out);
-    internal_topics::grow(image, Some(broker_id), context, out);
+    // Only a partition with a leader grows, and this broker may just have become that leader.
+    let elected = apply(image, image.last_applied, &out[first..])
+        .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    internal_topics::grow(&elected, Some(broker_id), context, out);
     out.push(fenced_record(broker_id, broker_epoch, false));
     Ok(())
 }
