@@ -28,9 +28,9 @@ pub(crate) fn replication_warnings(
     let warning = |(topic, key, feature): (&str, &str, &str)| {
         let actual = replicas(topic).filter(|actual| *actual < expected)?;
         Some(format!(
-            "{topic} has replication factor {actual} instead of {expected}, so the loss of one broker \
-             can stop {feature}. Set {key}={expected} on all nodes and restart them; the controller \
-             then adds the replicas"
+            "{topic} has replication factor {actual} instead of {expected}, so {feature} can stop \
+             while one broker is down, and lose their state with its disk. Set {key}={expected} on all \
+             nodes and restart them; the controller then adds the replicas"
         ))
     };
     TOPICS.into_iter().filter_map(warning).collect()

@@ -557,7 +557,8 @@ fn report_missing(missing: &Missing) {
         } else {
             tracing::error!(
                 partitions = count, example, directory_id = %directory,
-                "Partitions are offline: the log directory that they lie in is missing or has failed"
+                "Partitions are offline: their log directory is missing or has failed. Mount or repair it and restart \
+                 this broker. If a partition has no other replica, barnabas cluster elect --unclean restarts it empty"
             );
         }
     }

@@ -177,8 +177,8 @@ impl DrainArgs {
             format!("broker {broker} has no partitions any more")
         } else {
             format!(
-                "broker {broker} has nothing any more but what all others have too, of {topics}; when it is \
-                 stopped for good, barnabas cluster drain {broker} --allow-fewer-replicas takes that from it"
+                "broker {broker} still has replicas of {topics}; stop it, then run barnabas cluster drain \
+                 {broker} --allow-fewer-replicas again to remove them"
             )
         });
         let mut said = String::new();

@@ -41,8 +41,8 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
 }
 
 const NO_LEADER: &str = "no leader, so clients cannot read or write; start the brokers that have replicas (barnabas \
-                         cluster status names them). If they are lost permanently, barnabas cluster elect --unclean \
-                         elects the most complete running replica and can lose records";
+                         cluster status names them). If their disks are lost, start one with an empty directory; \
+                         barnabas cluster elect --unclean then elects the most complete running replica and can lose records";
 
 const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log directory with the \
                              latest records is missing or has failed; restore it and restart its broker, or run \
