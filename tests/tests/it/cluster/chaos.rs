@@ -99,6 +99,7 @@ fn no_client_is_told_what_is_not_true() {
 
 /// Starts the nodes and creates the topics. Of the two checked topics, one has `min.insync.replicas=1` and the other
 /// 2. The seed decides which, and also decides the value for the internal topics.
+#[expect(clippy::print_stdout, reason = "the test reports this value instead of asserting it")]
 fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut Numbers) -> Cluster {
     let default = ["1", "2"][numbers.index(2)];
     let [of_topic, of_copy] = [["1", "2"], ["2", "1"]][numbers.index(2)];
