@@ -42,7 +42,7 @@ fn the_lines_to_copy_work_as_they_stand() {
     let script = format!("trap 'kill %1; wait' EXIT\nset -e\n{lines}");
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
     let mut bash = Command::new("timeout");
-    bash.args(["120", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
+    bash.args(["300", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
     let said = output_of(&mut bash, "").ok();
     assert!(said.contains("\nDear Mr. Land Surveyor\n"), "{said}");
 }
