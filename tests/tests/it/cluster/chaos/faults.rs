@@ -101,8 +101,8 @@ impl Machines<'_> {
         match fault {
             // A node that cannot respond holds its clients until their own request timeout.
             Fault::Freeze | Fault::CutOff => return self.cluster.wait_until_missed(id),
-            // Either end may lose its partitions, so the third node is the witness.
-            Fault::Silence => return self.cluster.wait_until_harmed(next(next(id))),
+            // No ISR changes if neither end leads a partition, so only the progress of the clients can be awaited.
+            Fault::Silence => {}
             Fault::HungDisk | Fault::Isolate => self.cluster.wait_until_harmed(next(id)),
             _ => {}
         }
