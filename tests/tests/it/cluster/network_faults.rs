@@ -230,8 +230,11 @@ fn a_new_client_leaves_an_isolated_bootstrap_broker() {
 
     let mut config = rdkafka::ClientConfig::new();
     config.set("bootstrap.servers", cluster.bootstrap_of(node));
-    let producer: BaseProducer = config.set("transactional.id", transactional_id).create().unwrap();
-    let start = Instant::now();
-    producer.init_transactions(tests::process::PATIENCE).unwrap();
-    println!("The producer was initialized after {:.1?}", start.elapsed());
+    config.set("transactional.id", transactional_id).set("reconnect.backoff.max.ms", "200");
+    // After the bootstrap, each client picks a random broker, which is the isolated one in a third of the cases.
+    for _ in 0..8 {
+        let (producer, start): (BaseProducer, _) = (config.create().unwrap(), Instant::now());
+        producer.init_transactions(tests::process::PATIENCE).unwrap();
+        println!("The producer was initialized after {:.1?}", start.elapsed());
+    }
 }
