@@ -117,6 +117,13 @@ pub fn is_leader_stale(
     partition.is_some_and(|partition| partition.is_suspended())
 }
 
+/// Returns whether this broker is isolated and has suspended every partition that it leads. Metadata responses then
+/// omit this broker, so that new clients connect to the others.
+pub fn serves_no_partition(broker: &Broker) -> bool {
+    let is_served = |partition: &Arc<Partition>| partition.is_leader() && !partition.is_suspended();
+    broker.connectivity().is_isolated() && !broker.replicas().topics().partitions().any(is_served)
+}
+
 /// Closes the connection after a Metadata or FindCoordinator response if this broker is isolated. The Java client and
 /// librdkafka keep asking a broker that they are connected to, whatever it responds.
 pub fn redirect<R>(broker: &Broker, context: &RequestContext, response: R) -> Ending<R> {

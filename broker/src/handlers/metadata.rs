@@ -50,6 +50,10 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
         controller_id: broker.controller_id(&image),
         ..Default::default()
     };
+    if response.brokers.len() > 1 && isolation::serves_no_partition(broker) {
+        // librdkafka reconnects to a listed broker indefinitely, even if that broker closes each connection.
+        response.brokers.retain(|listed| listed.node_id != broker.node_id());
+    }
     let wants_operations = request.include_topic_authorized_operations;
     let view = View {
         broker,
