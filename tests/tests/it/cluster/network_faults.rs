@@ -216,3 +216,25 @@ fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
     clients.wait_for_progress();
     clients.finish("broken link between two nodes");
 }
+
+#[test]
+fn a_new_client_leaves_an_isolated_bootstrap_broker() {
+    use rdkafka::producer::{BaseProducer, Producer as _};
+
+    let Some(cluster) = start(&[]) else { return };
+    let node = cluster.active_controller(-1);
+    let transactional_id = key_coordinated_by(&cluster, OF_TRANSACTION, node);
+    cluster.wait_until_whole();
+    cluster.network().isolate(node);
+    wait_for_metric(node, "barnabas_broker_isolated", 1.0);
+
+    let mut config = rdkafka::ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap_of(node));
+    config.set("transactional.id", transactional_id).set("reconnect.backoff.max.ms", "200");
+    // After the bootstrap, each client picks a random broker, which is the isolated one in a third of the cases.
+    for _ in 0..8 {
+        let (producer, start): (BaseProducer, _) = (config.create().unwrap(), Instant::now());
+        producer.init_transactions(tests::process::PATIENCE).unwrap();
+        println!("The producer was initialized after {:.1?}", start.elapsed());
+    }
+}

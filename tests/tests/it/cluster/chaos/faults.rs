@@ -103,9 +103,7 @@ impl Machines<'_> {
             Fault::Freeze | Fault::CutOff => return self.cluster.wait_until_missed(id),
             // No ISR changes if neither end leads a partition, so only the progress of the clients can be awaited.
             Fault::Silence => {}
-            // A new librdkafka client can stay on an isolated node until the fault ends.
-            Fault::Isolate => return self.cluster.wait_until_harmed(next(id)),
-            Fault::HungDisk => self.cluster.wait_until_harmed(next(id)),
+            Fault::HungDisk | Fault::Isolate => self.cluster.wait_until_harmed(next(id)),
             _ => {}
         }
         clients.wait_for_progress(PROGRESS);
