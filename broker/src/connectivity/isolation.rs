@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::Uuid;
+use protocol_codec::messages::metadata;
 use storage::attempt;
 use tokio::time::sleep;
 
@@ -117,11 +118,16 @@ pub fn is_leader_stale(
     partition.is_some_and(|partition| partition.is_suspended())
 }
 
-/// Returns whether this broker is isolated and has suspended every partition that it leads. Metadata responses then
-/// omit this broker, so that new clients connect to the others.
-pub fn serves_no_partition(broker: &Broker) -> bool {
-    let is_served = |partition: &Arc<Partition>| partition.is_leader() && !partition.is_suspended();
-    broker.connectivity().is_isolated() && !broker.replicas().topics().partitions().any(is_served)
+/// Removes this broker from a Metadata response if it is isolated and leads none of the response's partitions.
+/// librdkafka reconnects to a listed broker indefinitely, even if that broker closes each connection.
+pub fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) {
+    if !broker.connectivity().is_isolated() || response.brokers.len() <= 1 {
+        return;
+    }
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    if !partitions.any(|partition| partition.leader_id == broker.node_id()) {
+        response.brokers.retain(|listed| listed.node_id != broker.node_id());
+    }
 }
 
 /// Closes the connection after a Metadata or FindCoordinator response if this broker is isolated. The Java client and

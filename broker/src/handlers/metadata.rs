@@ -38,7 +38,9 @@ pub async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Ending<Response> {
-    isolation::redirect(broker, context, respond(broker, context, request).await)
+    let mut response = respond(broker, context, request).await;
+    isolation::omit_unneeded_broker(broker, &mut response);
+    isolation::redirect(broker, context, response)
 }
 
 async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -50,10 +52,6 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
         controller_id: broker.controller_id(&image),
         ..Default::default()
     };
-    if response.brokers.len() > 1 && isolation::serves_no_partition(broker) {
-        // librdkafka reconnects to a listed broker indefinitely, even if that broker closes each connection.
-        response.brokers.retain(|listed| listed.node_id != broker.node_id());
-    }
     let wants_operations = request.include_topic_authorized_operations;
     let view = View {
         broker,

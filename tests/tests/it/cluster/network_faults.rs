@@ -224,9 +224,17 @@ fn a_new_client_leaves_an_isolated_bootstrap_broker() {
     let Some(cluster) = start(&[]) else { return };
     let node = cluster.active_controller(-1);
     let transactional_id = key_coordinated_by(&cluster, OF_TRANSACTION, node);
+    create_topic_on(&mut Client::connect(&cluster.bootstrap_of(node)), "single", &[node]);
     cluster.wait_until_whole();
     cluster.network().isolate(node);
     wait_for_metric(node, "barnabas_broker_isolated", 1.0);
+
+    let is_listed = |topic| {
+        let response = wait_until("a Metadata response", || cluster.metadata(node, Some(topic)));
+        response.brokers.iter().any(|broker| broker.node_id == node)
+    };
+    assert!(is_listed("single"), "the broker still serves the partition with one replica");
+    wait_until("the broker omits itself", || (!is_listed("__transaction_state")).then_some(()));
 
     let mut config = rdkafka::ClientConfig::new();
     config.set("bootstrap.servers", cluster.bootstrap_of(node));
