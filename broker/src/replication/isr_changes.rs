@@ -72,6 +72,12 @@ impl IsrChanges {
         self.pending.lock().clear();
     }
 
+    /// Returns whether a proposal is queued.
+    #[cfg(test)]
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.lock().is_empty()
+    }
+
     fn take(&self) -> Vec<Proposed> {
         let mut pending = self.pending.lock();
         let count = pending.len().min(CHANGES_PER_COMMAND_MAX);

@@ -15,6 +15,7 @@
 //! | `fetch.rs`, `writes.rs` | replica fetches; produce requests and transaction markers |
 //! | `clients.rs` | idempotent and transactional producers, and a `read_committed` consumer |
 //! | `ledger.rs`, `history.rs` | the checks on committed batches; the checks on what clients observed |
+//! | `unreplicated.rs` | a coordinator log with a deliberate defect |
 //!
 //! `BARNABAS_SEED=<number>` replays one seed and prints its trace. `BARNABAS_LONG=1` runs 100,000 seeds.
 
@@ -27,6 +28,7 @@ mod machine;
 mod metadata;
 mod network;
 mod process;
+mod unreplicated;
 mod world;
 mod writes;
 
@@ -86,6 +88,12 @@ enum Defect {
     AcknowledgesAfterDeposal,
     /// A new leader does not know the sequence numbers of its producers.
     ForgetsProducers,
+    /// A leader ignores the ELR and commits records that an eligible replica lacks (KIP-966).
+    ForgetsTheEligible,
+    /// EndTxn ends the open transaction, whatever the producer epoch of the request is (KAFKA-17754).
+    EndsAnyTransaction,
+    /// The coordinator responds and sends markers before its own record is committed.
+    AnswersUnwritten,
 }
 
 /// Runs `seeds` on all cores. Returns the summaries of the seeds that passed, and up to `failures_max` failures.
@@ -187,12 +195,19 @@ fn finds_broken_replication_rules() {
         Defect::NeverTruncates,
         Defect::AcknowledgesAfterDeposal,
         Defect::ForgetsProducers,
+        Defect::ForgetsTheEligible,
     ];
     defects.into_iter().for_each(assert_found);
 }
 
 #[test]
 fn finds_broken_transaction_rules() {
-    let defects = [Defect::SkipsVerification, Defect::SendsMarkersOnce, Defect::CompletesEarly];
+    let defects = [
+        Defect::SkipsVerification,
+        Defect::SendsMarkersOnce,
+        Defect::CompletesEarly,
+        Defect::EndsAnyTransaction,
+        Defect::AnswersUnwritten,
+    ];
     defects.into_iter().for_each(assert_found);
 }

@@ -176,3 +176,6 @@ fn offsets(log: &Log) -> LeaderLog {
     let high_watermark = log.high_watermark();
     LeaderLog { end: log.log_end_offset().max(high_watermark), high_watermark }
 }
+
+#[cfg(test)]
+mod tests;

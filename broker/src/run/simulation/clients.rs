@@ -13,6 +13,7 @@ use storage::TransactionVersion;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
+use super::Defect;
 use super::history::{Acknowledged, Transaction, read_committed};
 use super::network::{CLIENTS, Route};
 use super::process::Process;
@@ -333,6 +334,14 @@ impl TransactionalProducer {
         let handle = move |world: Rc<World>, coordinator: Rc<Process>| async move {
             let (transactional_id, new_producer_id) =
                 (TRANSACTIONAL_ID.into(), Some(world.next_id() as i64));
+            let mut producer = producer;
+            if world.has(Defect::EndsAnyTransaction) {
+                let ids = vec![TRANSACTIONAL_ID.into()];
+                let known = coordinator.transactions.describe(ids).await.remove(0);
+                if known.error_code == 0 {
+                    producer = Producer { id: known.producer_id, epoch: known.producer_epoch };
+                }
+            }
             let end = End { transactional_id, producer, decision, version, new_producer_id };
             coordinator.transactions.end(end).await.map(producer_of)
         };

@@ -19,15 +19,18 @@ use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
+use super::Defect;
 use super::ledger::Cursor;
 use super::machine::{Stop, config};
 use super::metadata::Forwarder;
 use super::network::CONTROLLER;
-use super::world::{DATA_TOPIC, PARTITIONS, World};
+use super::unreplicated::UnreplicatedLog;
+use super::world::{DATA_TOPIC, PARTITIONS, World, registration};
 use crate::broker::{BrokerEpoch, Clock};
 use crate::config::LiveConfig;
 use crate::connectivity::Connectivity;
 use crate::coordinator::Now;
+use crate::coordinator::log::CoordinatorLog;
 use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::{Partition, ReplicaManager};
 use crate::run::lifecycle::{Lifecycle, Membership};
@@ -172,6 +175,22 @@ impl Process {
         self.replicas.isr_changes().abandon();
     }
 
+    /// Gives each leader its state in `image` without the ELRs. The leader then ignores the real state, which has the
+    /// same partition epoch.
+    fn apply_without_elr(&self, image: &MetadataImage) {
+        for partition in 0..PARTITIONS.len() {
+            let replica = self.partition(partition).filter(|replica| replica.is_leader());
+            if let Some((replica, state)) = replica.zip(registration(image, partition))
+                && state.leader_epoch == replica.leadership().epoch
+            {
+                let mut state = state.clone();
+                state.eligible_leader_replicas.clear();
+                state.last_known_elr.clear();
+                let _isr_changed = replica.update(&state);
+            }
+        }
+    }
+
     fn membership(&self) -> Membership {
         let registration = RegisterBroker {
             broker_id: self.node as i32,
@@ -208,6 +227,11 @@ fn transaction_coordinator(
         settings.epoch_last = 2;
     }
     let log = ReplicaLog::new(TRANSACTION_STATE_TOPIC, replicas.clone(), config.clone(), clock);
+    let log: Arc<dyn CoordinatorLog> = if world.has(Defect::AnswersUnwritten) {
+        Arc::new(UnreplicatedLog(log))
+    } else {
+        Arc::new(log)
+    };
     // The wall clock of a new coordinator may be an hour off in either direction.
     let skew_ms = [0, 0, -3_600_000, 3_600_000][world.below(4)];
     let (started, wall_start_ms) = (Instant::now(), world.wall_ms() + skew_ms);
@@ -215,7 +239,7 @@ fn transaction_coordinator(
         let ms = started.elapsed().as_millis() as i64;
         Now { ms, wall_ms: wall_start_ms + ms }
     };
-    TransactionCoordinator::new(settings, Arc::new(log), Arc::new(now))
+    TransactionCoordinator::new(settings, log, Arc::new(now))
 }
 
 impl World {
@@ -286,6 +310,9 @@ impl World {
         };
         for topic in delta.configs_changed.keys() {
             process.replicas.update_config(&topic.name, &log_config(&image, &topic.name));
+        }
+        if self.has(Defect::ForgetsTheEligible) {
+            process.apply_without_elr(&image);
         }
         process.replicas.apply(&delta, &image, &log_config, self.wall_ms());
         process
