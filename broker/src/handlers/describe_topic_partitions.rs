@@ -9,6 +9,7 @@ use protocol_codec::messages::describe_topic_partitions::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
+use crate::connectivity::isolation;
 use crate::context::RequestContext;
 use crate::handlers::authorized_operations;
 use crate::security::{Operation, Resource};
@@ -34,8 +35,10 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         let from = first
             .filter(|cursor| cursor.topic_name == name)
             .map_or(0, |cursor| cursor.partition_index);
-        page.add(&image, name, from, &|topic, number| {
-            (broker.node_id(), replicas.is_offline(&topic.id, number))
+        page.add(&image, name, from, &|topic, number, partition| LocalState {
+            node_id: broker.node_id(),
+            is_offline: replicas.is_offline(&topic.id, number),
+            is_leader_stale: isolation::is_leader_stale(broker, &topic.id, number, partition),
         });
         if page.next.is_some() {
             break;
@@ -74,6 +77,16 @@ fn refused(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
     }
 }
 
+/// What this broker knows about a partition in addition to the metadata image.
+#[derive(Clone, Copy)]
+struct LocalState {
+    node_id: i32,
+    /// Whether this broker's replica is offline.
+    is_offline: bool,
+    /// See [`isolation::is_leader_stale`].
+    is_leader_stale: bool,
+}
+
 /// An answer while it is filled.
 struct Page {
     /// Partitions that still have room.
@@ -83,13 +96,12 @@ struct Page {
 }
 
 impl Page {
-    /// `here` gives this node's id, and whether the log of a partition is offline here.
     fn add(
         &mut self,
         image: &MetadataImage,
         name: StrBytes,
         from: i32,
-        here: &dyn Fn(&TopicImage, i32) -> (i32, bool),
+        local: &dyn Fn(&TopicImage, i32, &PartitionRegistration) -> LocalState,
     ) {
         if self.left == 0 {
             self.next = Some(Cursor { topic_name: name, partition_index: from });
@@ -102,7 +114,9 @@ impl Page {
         let rest = topic.numbered_partitions().filter(|(number, _)| *number >= from);
         let partitions: Vec<_> = rest
             .take(self.left)
-            .map(|(number, partition)| describe(image, number, partition, here(topic, number)))
+            .map(|(number, partition)| {
+                describe(image, number, partition, local(topic, number, partition))
+            })
             .collect();
         self.left -= partitions.len();
         let end = partitions.last().map_or(from, |last| last.partition_index + 1);
@@ -143,11 +157,12 @@ fn describe(
     image: &MetadataImage,
     number: i32,
     partition: &PartitionRegistration,
-    (node_id, is_offline_here): (i32, bool),
+    local: LocalState,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let is_offline = |replica: i32| replica == node_id && is_offline_here;
+    let is_offline = |replica: i32| replica == local.node_id && local.is_offline;
     let offline = |replica: &&i32| !image.brokers.is_active(**replica) || is_offline(**replica);
-    let leader = if is_offline(partition.leader) { -1 } else { partition.leader };
+    let leader =
+        if is_offline(partition.leader) || local.is_leader_stale { -1 } else { partition.leader };
     let error = if leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
     DescribeTopicPartitionsResponsePartition {
         error_code: error.into(),

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::metadata::MetadataResponsePartition;
-use protocol_codec::messages::{find_coordinator, heartbeat, metadata, produce};
+use protocol_codec::messages::{
+    describe_topic_partitions, find_coordinator, heartbeat, metadata, produce,
+};
 use protocol_codec::records::BatchBuilder;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
@@ -128,6 +130,15 @@ fn an_isolated_active_controller_redirects_its_clients() {
     assert_eq!(client.call(4, &heartbeat).error_code, not_coordinator);
     assert_eq!(transactional.init(&mut client, 4).err(), Some(not_coordinator));
     assert_eq!(partition(&cluster, node).leader_id, -1);
+    let described = client.call(0, &describe_topic_partitions::Request::default());
+    for (name, leader) in [(TOPIC, -1), ("single", node)] {
+        let topic = described.topics.iter().find(|topic| topic.name.as_deref() == Some(name));
+        assert_eq!(
+            topic.unwrap().partitions[0].leader_id,
+            leader,
+            "the described leader of {name}"
+        );
+    }
     let _ = client.call(12, &metadata::Request::default());
     assert!(client.receive_bare().is_none(), "the connection is closed after a Metadata response");
 
