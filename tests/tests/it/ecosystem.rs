@@ -6,5 +6,6 @@
 mod connect;
 mod container;
 mod flink;
+mod network_faults;
 mod old_clients;
 mod streams;
