@@ -90,7 +90,7 @@ enum Defect {
     ForgetsProducers,
     /// A leader ignores the ELR and commits records that an eligible replica lacks (KIP-966).
     ForgetsTheEligible,
-    /// EndTxn ends the open transaction, whatever the producer epoch of the request is (KAFKA-17754).
+    /// EndTxn ignores its producer epoch and ends the open transaction (KAFKA-17754).
     EndsAnyTransaction,
     /// The coordinator responds and sends markers before its own record is committed.
     AnswersUnwritten,
