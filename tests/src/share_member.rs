@@ -88,6 +88,12 @@ impl ShareMember {
         answer
     }
 
+    /// Sends a last fetch with the pending acknowledgements, and returns the response with any errors in it.
+    #[must_use]
+    pub fn last_fetch(mut self) -> Response {
+        self.client.call(2, &self.request)
+    }
+
     /// Fetches until it gets records.
     ///
     /// # Panics

@@ -78,6 +78,9 @@ async fn ask(broker: &Broker, key: &ShareKey, question: &Question) -> Result<Sai
     });
     loop {
         match ask_once(broker, key, question, stamp).await {
+            Err(refusal) if passes(refusal.error) && is_writer_deposed(broker, key, question) => {
+                return Err(ErrorCode::FencedLeaderEpoch.into());
+            }
             Err(refusal)
                 if passes_for(broker, key, refusal) && Instant::now() + pause < deadline => {}
             answer => return answer,
@@ -85,6 +88,15 @@ async fn ask(broker: &Broker, key: &ShareKey, question: &Question) -> Result<Sai
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
+}
+
+/// Returns whether this is a write for a partition that this broker has suspended or no longer leads. Such a write is
+/// not retried, because the consumer that waits for it cannot move to the new leader until it has a response.
+fn is_writer_deposed(broker: &Broker, key: &ShareKey, question: &Question) -> bool {
+    let Question::Write { .. } = question else { return false };
+    let topics = broker.replicas().topics();
+    let partition = topics.by_id(&key.topic_id).and_then(|topic| topic.partition(key.partition));
+    partition.is_none_or(|partition| !partition.is_leader() || partition.is_suspended())
 }
 
 /// A coordinator may have yet to hear of a new partition that is known here.

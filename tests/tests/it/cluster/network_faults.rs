@@ -17,6 +17,7 @@ use tests::cluster::{Cluster, NODES, wait_until};
 use tests::coordinator::{OF_GROUP, OF_TRANSACTION, wait_for_coordinator};
 use tests::metrics;
 use tests::network::{Network, host};
+use tests::share_member::{Acknowledge, ShareMember, acquired};
 use tests::topics::create_topic_on;
 use tests::transactions::{Producer, produce_request};
 
@@ -147,6 +148,29 @@ fn an_isolated_active_controller_redirects_its_clients() {
     cluster.wait_until_whole();
     clients.wait_for_progress();
     clients.finish("isolated active controller");
+}
+
+/// A share consumer sends nothing else to a broker while its acknowledgement is pending there.
+#[test]
+fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
+    let Some(cluster) = start(&[("share.coordinator.state.topic.num.partitions", "1")]) else {
+        return;
+    };
+    let leader = 1;
+    let mut client = Client::connect(&cluster.bootstrap_of(leader));
+    create_topic_on(&mut client, TOPIC, &NODES);
+    wait_for_coordinator(&mut client, OF_GROUP, TOPIC);
+    let mut coordinator = Client::connect(&cluster.bootstrap_of(cluster.coordinator(TOPIC, -1)));
+    let mut member = ShareMember::join(&mut coordinator, client, TOPIC, 0);
+    cluster.wait_until_whole();
+    wait_until("an acquired record", || {
+        assert_eq!(produce_to(&cluster, leader, TOPIC), ErrorCode::None);
+        (acquired(&member.fetch(Acknowledge::Accept)) > 0).then_some(())
+    });
+
+    cluster.network().isolate(leader);
+    let code = member.last_fetch().responses[0].partitions[0].acknowledge_error_code;
+    assert_eq!(ErrorCode::from_code(code).unwrap(), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]
