@@ -40,15 +40,44 @@ struct Moved {
     has: Partitions,
 }
 
-/// The group in the new protocol, written down; `None` if it has to stay what it is. Its assignment is outdated
-/// from the start: the leader's was made for those who were there, if there was one at all.
-pub(crate) fn upgrade(ctx: &mut Context<'_>, classic: &ClassicGroup) -> Option<ConsumerGroup> {
+/// Why a classic group cannot be upgraded. The text completes Kafka's error message.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum UpgradeError {
+    #[error("online upgrade is disabled.")]
+    Disabled,
+    #[error("the group does not use the consumer embedded protocol.")]
+    OtherProtocol,
+    #[error("the group size exceeds the consumer group maximum size.")]
+    TooManyMembers,
+    #[error("the embedded consumer protocol is malformed.")]
+    Malformed,
+    #[error(
+        "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+         assignor before re-attempting the upgrade."
+    )]
+    CustomAssignor,
+    #[error("the subscription of a member does not fit into a record.")]
+    SubscriptionTooLarge,
+}
+
+/// Converts a classic group to a consumer group and writes its records. The new group needs a new assignment at once,
+/// because the leader's assignment, if there is one, does not include the joining member.
+///
+/// # Errors
+/// Returns why the group must remain a classic group. No record has been written in that case.
+pub(crate) fn upgrade(
+    ctx: &mut Context<'_>,
+    classic: &ClassicGroup,
+) -> Result<ConsumerGroup, UpgradeError> {
     let config = &ctx.config.consumer;
-    if !config.migration.upgrades()
-        || !classic.uses_consumer_protocol()
-        || classic.members.len() > config.max_size
-    {
-        return None;
+    if !config.migration.upgrades() {
+        return Err(UpgradeError::Disabled);
+    }
+    if !classic.uses_consumer_protocol() {
+        return Err(UpgradeError::OtherProtocol);
+    }
+    if classic.members.len() > config.max_size {
+        return Err(UpgradeError::TooManyMembers);
     }
     let mut moved = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
@@ -81,7 +110,7 @@ pub(crate) fn upgrade(ctx: &mut Context<'_>, classic: &ClassicGroup) -> Option<C
         let progress = Progress { epochs, assigned, ..Progress::default() };
         group.write(ctx, Consumer::progress_record(&classic.id, &id, &progress));
     }
-    Some(group)
+    Ok(group)
 }
 
 /// Has those join again who wait in a group that has gone over.
@@ -101,23 +130,27 @@ pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
     }
 }
 
-/// `None`: something would be lost that it needs.
-fn read_member(ctx: &Context<'_>, group: &ClassicGroup, member: &ClassicMember) -> Option<Moved> {
+/// Decodes the subscription and the assignment of a classic member.
+fn read_member(
+    ctx: &Context<'_>,
+    group: &ClassicGroup,
+    member: &ClassicMember,
+) -> Result<Moved, UpgradeError> {
     let protocol = match &group.protocol {
         Some(protocol) if member.offers(protocol) => member.metadata(protocol),
-        _ => member.protocols.first()?.metadata.clone(),
+        _ => member.protocols.first().ok_or(UpgradeError::Malformed)?.metadata.clone(),
     };
     let (subscription, _): (ConsumerProtocolSubscription, _) =
-        decode_with_version(protocol).ok()?;
+        decode_with_version(protocol).map_err(|_| UpgradeError::Malformed)?;
     let assignment: ConsumerProtocolAssignment = if member.assignment.is_empty() {
         ConsumerProtocolAssignment::default()
     } else {
-        decode_with_version(member.assignment.clone()).ok()?.0
+        decode_with_version(member.assignment.clone()).map_err(|_| UpgradeError::Malformed)?.0
     };
     // Kafka Streams has its tasks there.
     let is_stock = group.protocol.as_deref().is_some_and(|name| STOCK_ASSIGNORS.contains(&name));
     if !is_stock && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
-        return None;
+        return Err(UpgradeError::CustomAssignor);
     }
     let has = assignment.assigned_partitions.iter().filter_map(|topic| {
         let id = ctx.image.topics.by_name(&topic.topic)?.id;
@@ -139,8 +172,10 @@ fn read_member(ctx: &Context<'_>, group: &ClassicGroup, member: &ClassicMember) 
         ..Subscription::default()
     };
     let record = Consumer::member_record(&group.id, &member.id, &said);
-    let fits = record.batch_size() <= ctx.config.record_bytes_max;
-    fits.then(|| Moved { id: member.id.clone(), said, has: has.collect() })
+    if record.batch_size() > ctx.config.record_bytes_max {
+        return Err(UpgradeError::SubscriptionTooLarge);
+    }
+    Ok(Moved { id: member.id.clone(), said, has: has.collect() })
 }
 
 /// Whether nobody speaks the new protocol any more, so that the group is to go back.

@@ -69,7 +69,12 @@ impl Machine {
         }
         let written = out.records.len();
         let mut ctx = context!(self, now, out);
-        let Some(upgraded) = upgrade(&mut ctx, group) else { return Ok(()) };
+        let upgraded = upgrade(&mut ctx, group).map_err(|reason| {
+            let message = format!(
+                "Cannot upgrade classic group {group_id} to consumer group because {reason}"
+            );
+            Refusal::new(ErrorCode::GroupIdNotFound, message)
+        })?;
         if let Err(refusal) = identify(&ctx, &upgraded, &beat.sender()) {
             out.records.truncate(written);
             return Err(refusal);

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat: members join, are led to their part and go (KIP-848).
 
+use bytes::Bytes;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, TopicPartitions};
 use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::{ErrorCode, Uuid};
@@ -10,6 +11,7 @@ use tests::member::Member;
 use tests::topics::create_topic;
 
 use super::create_acls::creation;
+use super::join_group::request as join_request;
 use super::sync_group::consume_alone;
 use crate::against::{BY_ACLS, Session, wire};
 
@@ -175,7 +177,24 @@ fn a_classic_group_goes_over_unless_its_assignor_says_more_than_partitions() {
         for (group, user_data) in [("beat-plain", &b""[..]), ("beat-custom", b"tasks")] {
             consume_alone(&mut session.client, group, "beat-custom", user_data);
             let answer = session.client.call(1, &Member::new(group, "m", "beat-custom").request());
-            session.note(group, &answer.error_code);
+            session.note(group, &(answer.error_code, answer.error_message));
+        }
+    });
+}
+
+#[test]
+fn a_rejected_upgrade_of_a_classic_group_reports_the_reason() {
+    wire(|session| {
+        for protocol_type in ["connect", "consumer"] {
+            let group = format!("beat-upgrade-{protocol_type}");
+            session.wait_for_coordinator(&group);
+            let mut join = join_request(&group, "", &["range"]);
+            join.protocol_type = protocol_type.into();
+            join.session_timeout_ms = 300_000;
+            join.protocols[0].metadata = Bytes::from_static(b"?");
+            assert_eq!(session.client.call(3, &join).error_code, 0);
+            let response = session.ask(1, &Member::new(&group, "m", "t").request());
+            assert_eq!(response.error_code, ErrorCode::GroupIdNotFound.code());
         }
     });
 }
