@@ -4,7 +4,7 @@ use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use protocol_codec::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
-    Request, Response,
+    Request, Response, TopicRequest,
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -15,6 +15,11 @@ use crate::handlers::authorized_operations;
 use crate::security::{Operation, Resource};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    if !has_valid_cursor(&request) {
+        let invalid = |topic: TopicRequest| failed(topic.name, ErrorCode::InvalidRequest);
+        let topics = request.topics.into_iter().map(invalid).collect();
+        return Response { topics, ..Default::default() };
+    }
     let image = broker.image();
     let limit = broker.config().network.max_request_partition_size_limit;
     let replicas = broker.replicas().topics();
@@ -52,6 +57,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { topics: page.topics, next_cursor: page.next, ..Default::default() }
 }
 
+/// Returns false if the cursor has a negative partition, or a topic that the request's topic list omits.
+fn has_valid_cursor(request: &Request) -> bool {
+    request.cursor.as_ref().is_none_or(|cursor| {
+        let is_listed = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+        cursor.partition_index >= 0 && (is_listed || request.topics.is_empty())
+    })
+}
+
 /// The topics to describe in the order of their names, from the cursor on; all if none is named.
 fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
     let mut names: Vec<StrBytes> = if request.topics.is_empty() {
@@ -60,7 +73,6 @@ fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
         request.topics.iter().map(|topic| topic.name.clone()).collect()
     };
     if let Some(cursor) = &request.cursor {
-        names.push(cursor.topic_name.clone());
         names.retain(|name| *name >= cursor.topic_name);
     }
     names.sort_unstable();
@@ -70,8 +82,13 @@ fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
 
 /// Nothing is said of the topic, not even that it is there.
 fn refused(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
+    let code = Resource::Topic(&name).denied();
+    failed(name, code)
+}
+
+fn failed(name: StrBytes, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
-        error_code: Resource::Topic(&name).denied().into(),
+        error_code: code.into(),
         name: Some(name),
         ..Default::default()
     }
@@ -132,11 +149,7 @@ fn unknown(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
         None => ErrorCode::UnknownTopicOrPartition,
         Some(_) => ErrorCode::InvalidTopicException,
     };
-    DescribeTopicPartitionsResponseTopic {
-        error_code: code.into(),
-        name: Some(name),
-        ..Default::default()
-    }
+    failed(name, code)
 }
 
 fn described(

@@ -23,6 +23,10 @@ fn pages_follow_each_other() {
             (names(&["pages-missing", "pages-a", "not:legal"]), 2000, None),
             (names(&both), 0, None),
             (names(&["pages-b", "pages-missing"]), 2, None),
+            (names(&both), 2000, cursor("pages-a", -1)),
+            (names(&["pages-b"]), 2000, cursor("pages-a", 0)),
+            // The cursor of a listing of all topics may name a topic that has been deleted since.
+            (names(&[]), 2000, cursor("zzz-deleted", 0)),
         ];
         for (topics, response_partition_limit, cursor) in asked {
             let _ = session.ask(0, &Request { topics, response_partition_limit, cursor });
