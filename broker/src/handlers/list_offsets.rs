@@ -108,6 +108,9 @@ fn find(
     asker: Asker,
     version: i16,
 ) -> Result<Found, ErrorCode> {
+    if wanted.timestamp < lowest_special(version) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     let partition = match topics.partition(topic, wanted.partition_index) {
         Lookup::Here(partition) => partition,
         Lookup::NotHere | Lookup::UnknownTopic => {
@@ -126,10 +129,6 @@ fn find(
         tracing::error!(partition = %partition.topic_partition(), "ListOffsets failed: {error}");
         error.error_code()
     };
-    let is_supported = wanted.timestamp >= 0 || wanted.timestamp >= lowest_special(version);
-    if !is_supported {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
     let is_behind = matches!(asker, Asker::Consumer { .. }) && partition.is_behind_epoch(log);
     let not_yet = if version < OFFSET_NOT_AVAILABLE_FROM {
         ErrorCode::LeaderNotAvailable
@@ -153,7 +152,6 @@ fn find(
             .max_timestamp_offset()
             .map_err(storage_error)?
             .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
-        timestamp if timestamp < 0 => return Err(ErrorCode::UnsupportedVersion),
         timestamp => log
             .offset_for_timestamp(timestamp)
             .map_err(storage_error)?
