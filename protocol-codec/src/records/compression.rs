@@ -16,8 +16,8 @@
 //! per thread between batches (up to a few MiB, see `scratch`), so that a batch that is like the one before
 //! allocates nothing.
 //!
-//! What is accepted is what Kafka's own consumer can read. Bytes after the end of the compressed data are
-//! refused, where Kafka ignores some of them: other clients trip over those.
+//! What is accepted is what Kafka's own consumer can read. Like Kafka, the decompressor ignores bytes after a gzip
+//! stream or an lz4 frame, and up to three bytes after framed snappy; see [`Decompressor::trailing_bytes`].
 
 use thiserror::Error;
 
@@ -145,6 +145,17 @@ impl<'a> Decompressor<'a> {
     #[must_use]
     pub const fn produced(&self) -> usize {
         self.produced
+    }
+
+    /// Returns the number of input bytes that follow the compressed data and were ignored. The value is only
+    /// meaningful after [`window`](Self::window) has returned an empty slice.
+    pub(super) const fn trailing_bytes(&self) -> usize {
+        match &self.stream {
+            Stream::Gzip(stream) => stream.unread_bytes(),
+            Stream::Snappy(stream) => stream.unread_bytes(),
+            Stream::Lz4(stream) => stream.unread_bytes(),
+            Stream::Plain(_) | Stream::Zstd(_) => 0,
+        }
     }
 
     #[cold]

@@ -50,15 +50,23 @@ pub(super) struct RecordShape {
     pub(super) has_key: bool,
 }
 
-/// Shows `count` records to `each` until it breaks; makes sure that nothing follows the last one. Returns the
-/// decompressed size so far.
+/// The sizes that [`walk`] found.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sizes {
+    /// Bytes that were decompressed.
+    pub(super) decompressed_bytes: usize,
+    /// Bytes of the payload after the end of the compressed data; 0 if the walk stopped early.
+    pub(super) trailing_bytes: usize,
+}
+
+/// Shows `count` records to `each` until it breaks; makes sure that nothing follows the last one.
 pub(super) fn walk<E: From<ReadError>>(
     payload: &[u8],
     kind: Compression,
     count: i32,
     limits: Limits,
     mut each: impl FnMut(RecordShape) -> Result<ControlFlow<()>, E>,
-) -> Result<usize, E> {
+) -> Result<Sizes, E> {
     let mut input =
         Decompressor::new(kind, payload, limits.total).map_err(ReadError::Decompress)?;
     for _ in 0..count {
@@ -67,14 +75,14 @@ pub(super) fn walk<E: From<ReadError>>(
             None => straddling_record(&mut input, limits.record)?,
         };
         if each(shape)?.is_break() {
-            return Ok(input.produced());
+            return Ok(Sizes { decompressed_bytes: input.produced(), trailing_bytes: 0 });
         }
     }
     let remaining = input.window().map_err(ReadError::Decompress)?.len();
     if remaining > 0 {
         return Err(ReadError::from(MalformedRecord::TrailingRecords(remaining)).into());
     }
-    Ok(input.produced())
+    Ok(Sizes { decompressed_bytes: input.produced(), trailing_bytes: input.trailing_bytes() })
 }
 
 /// Reads the next record if all of it is in the window.

@@ -1,13 +1,12 @@
 //! What the broker checks of a batch that a client produces, before it is appended.
 //!
 //! The checks and their order are Kafka's (`ProduceRequest`, `UnifiedLog` and `LogValidator` of 4.4), and what
-//! is accepted here is readable by every consumer. Two things are stricter than Kafka. The sizes inside
-//! compressed records must add up, or no consumer gets past the batch. And a record that is not compressed may
-//! count its offset as it likes, but within its batch or one behind (clients that count from 1): one that claims
-//! an offset far ahead has consumers skip the records of others, and commit offsets that do not exist. Payloads
-//! that cannot be decompressed are `INVALID_RECORD` where Kafka says `UNKNOWN_SERVER_ERROR`.
+//! is accepted here is readable by every consumer. Kafka stores some batches that consumers cannot read completely.
+//! Those with wrong offset deltas or trailing bytes are repaired (`repair.rs`). Those whose compressed data is damaged,
+//! or whose record sizes do not add up, are rejected. Payloads that cannot be decompressed are `INVALID_RECORD`
+//! where Kafka says `UNKNOWN_SERVER_ERROR`.
 //!
-//! A batch that passes costs no allocation: its records are looked at where they are, compressed ones through
+//! A well-formed batch costs no allocation: its records are looked at where they are, compressed ones through
 //! a fixed window.
 
 use std::fmt::Display;
@@ -19,15 +18,17 @@ use thiserror::Error;
 use super::batch::{Batch, BatchView};
 use super::compression::DecompressError;
 use super::header::{BatchError, BatchHeader, Compression, TimestampType};
-use super::stream::{self, Limits, ReadError};
+use super::stream::{self, Limits, ReadError, Sizes};
 use super::validated::ValidatedBatch;
 use crate::ErrorCode;
 use check::RecordCheck;
 use recompress::recompress;
+use repair::repair;
 
 mod check;
 mod plain;
 mod recompress;
+mod repair;
 
 /// The smallest batch length of any format, which decides what Kafka takes for a batch at all.
 const MIN_LENGTH_OF_ANY_MAGIC: i32 = 14;
@@ -193,7 +194,7 @@ pub enum RecordError {
     /// The records are not well-formed, cannot be decompressed, or are larger than allowed.
     #[error(transparent)]
     Records(#[from] ReadError),
-    /// A record's offset delta is not its index, or in a batch that is not compressed lies outside of it.
+    /// A record's offset delta is not its index, in a compressed batch that keeps its compression.
     #[error("record {index} of the batch has offset delta {found}")]
     OffsetDelta {
         /// Index of the record.
@@ -297,8 +298,9 @@ pub fn validate_produce(
 
     let mut header = *view.header();
     stamp(&mut header, &found, rules, now_ms);
-    let payload = batch.payload();
-    if header != *view.header() {
+    let mut payload = batch.payload();
+    let is_repaired = repair(&mut header, &mut payload, compression, &found)?;
+    if is_repaired || header != *view.header() {
         header.crc = header.checksum(&payload);
     }
     match rules.compression {
@@ -314,15 +316,15 @@ pub fn validate_produce(
 struct Found {
     max_timestamp: i64,
     max_timestamp_delta: i32,
-    /// Whether consumers can do with the offset deltas as they are.
+    /// Whether each record's offset delta is its index.
     is_counted: bool,
-    decompressed_bytes: usize,
+    sizes: Sizes,
 }
 
 impl Found {
     fn batch(&self, header: BatchHeader, payload: Bytes) -> ValidatedBatch {
-        let Self { max_timestamp_delta, decompressed_bytes, .. } = *self;
-        ValidatedBatch::assemble(header, payload, max_timestamp_delta, decompressed_bytes)
+        let Self { max_timestamp_delta, sizes, .. } = *self;
+        ValidatedBatch::assemble(header, payload, max_timestamp_delta, sizes.decompressed_bytes)
     }
 }
 
@@ -383,15 +385,15 @@ fn check_records(
 ) -> Result<Found, RecordError> {
     let header = view.header();
     let mut check = RecordCheck::new(header, rules, now_ms);
-    let decompressed_bytes = match (compression, rules.compressed_check) {
+    let sizes = match (compression, rules.compressed_check) {
         (Compression::None, _) => {
             plain::check(view, &mut check)?;
-            0
+            Sizes::default()
         }
         // A record without a key would break compaction, so compacted topics are looked into.
         (_, CompressedCheck::Header) if !rules.compacted => {
             check.header_only(header);
-            0
+            Sizes::default()
         }
         (kind, _) => {
             let limits =
@@ -402,7 +404,7 @@ fn check_records(
             })?
         }
     };
-    check.finish(decompressed_bytes)
+    check.finish(sizes)
 }
 
 fn stamp(header: &mut BatchHeader, found: &Found, rules: &ProduceRules, now_ms: i64) {

@@ -2,8 +2,8 @@
 //!
 //! There are two ways to get one: [`validate_produce`](super::validate::validate_produce) for what clients
 //! send, and [`ValidatedBatch::internal`] for what this process built itself. The header may differ from the
-//! one that was received (append time, max timestamp); the records never do, so they are written from the
-//! buffer in which they came: `[head, payload]`.
+//! one that was received (append time, max timestamp); the records only do if they were repaired or
+//! recompressed. Otherwise they are written from the buffer in which they came: `[head, payload]`.
 
 use bytes::Bytes;
 

@@ -31,16 +31,22 @@ impl<'a> Stream<'a> {
         Self { input, member: None, any: false }
     }
 
+    pub(super) const fn unread_bytes(&self) -> usize {
+        self.input.len()
+    }
+
     /// Puts output at the start of the window and returns how much; 0 at the end.
     pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
         let inflate = scratch.inflate.get_or_insert_with(|| Decompress::new(false));
         let window = Scratch::window_of(&mut scratch.window, WINDOW);
         loop {
             let Some(checksum) = &mut self.member else {
-                if self.any && self.input.is_empty() {
-                    return Ok(0);
-                }
-                skip_header(&mut self.input)?;
+                self.input = match after_header(self.input) {
+                    Ok(rest) => rest,
+                    // As in Java, the stream ends where no further member begins.
+                    Err(_) if self.any => return Ok(0),
+                    Err(error) => return Err(error),
+                };
                 inflate.reset(false);
                 self.any = true;
                 self.member = Some(Digest::new(CrcAlgorithm::Crc32IsoHdlc));
@@ -77,30 +83,34 @@ fn check_trailer(input: &mut &[u8], crc: u32, len: u64) -> Result<(), Decompress
     Ok(())
 }
 
-fn skip_header(input: &mut &[u8]) -> Result<(), DecompressError> {
+/// Checks the header of the member at the start of `member` and returns the bytes after the header.
+fn after_header(member: &[u8]) -> Result<&[u8], DecompressError> {
     let early = || corrupt("the header ends too early");
-    let head = input.first_chunk::<10>().ok_or_else(early)?;
+    let (head, mut input) = member.split_first_chunk::<10>().ok_or_else(early)?;
     let [0x1f, 0x8b, 8, flags, ..] = *head else {
         return Err(corrupt("the header is not one of gzip"));
     };
     if flags & RESERVED != 0 {
         return Err(corrupt("unknown header flags"));
     }
-    input.advance(head.len());
     if flags & EXTRA != 0 {
         let len = usize::from(input.try_get_u16_le().map_err(|_| early())?);
-        *input = input.get(len..).ok_or_else(early)?;
+        input = input.get(len..).ok_or_else(early)?;
     }
     for text in [NAME, COMMENT] {
         if flags & text != 0 {
             let end = input.iter().position(|byte| *byte == 0).ok_or_else(early)?;
-            *input = input.get(end + 1..).ok_or_else(early)?;
+            input = input.get(end + 1..).ok_or_else(early)?;
         }
     }
     if flags & HEADER_CRC != 0 {
-        input.try_get_u16_le().map_err(|_| early())?;
+        let mut checksum = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
+        checksum.update(member.get(..member.len() - input.len()).unwrap_or_default());
+        if input.try_get_u16_le().map_err(|_| early())? != checksum.finalize() as u16 {
+            return Err(corrupt("header checksum mismatch"));
+        }
     }
-    Ok(())
+    Ok(input)
 }
 
 fn corrupt(reason: &'static str) -> DecompressError {

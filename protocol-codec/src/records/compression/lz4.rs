@@ -74,6 +74,10 @@ impl<'a> Stream<'a> {
         })
     }
 
+    pub(super) const fn unread_bytes(&self) -> usize {
+        self.input.len()
+    }
+
     /// Puts one block's output at the start of the window and returns how much; 0 at the end.
     pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
         while !self.finished {
@@ -128,7 +132,7 @@ impl<'a> Stream<'a> {
         {
             return Err(corrupt("content checksum mismatch"));
         }
-        if self.input.is_empty() { Ok(()) } else { Err(corrupt("data after the frame")) }
+        Ok(())
     }
 
     fn get_u32(&mut self) -> Result<u32, DecompressError> {

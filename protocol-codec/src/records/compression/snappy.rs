@@ -33,6 +33,10 @@ impl<'a> Stream<'a> {
         Ok(Self { input, framed })
     }
 
+    pub(super) const fn unread_bytes(&self) -> usize {
+        self.input.len()
+    }
+
     /// Puts one frame's output at the start of the window and returns how much; 0 at the end. Refuses a
     /// frame that declares more than `room` before anything is allocated.
     pub(super) fn fill(
@@ -63,10 +67,8 @@ impl<'a> Stream<'a> {
             return Ok((!whole.is_empty()).then_some(whole));
         }
         while skip_frame_header(&mut self.input)? {}
-        if self.input.is_empty() {
-            return Ok(None);
-        }
-        let length = self.input.try_get_i32().map_err(|_| corrupt("a frame's length is cut"))?;
+        // As in snappy-java, the stream ends where too few bytes remain for a length.
+        let Ok(length) = self.input.try_get_i32() else { return Ok(None) };
         let length =
             usize::try_from(length).map_err(|_| corrupt("a frame's length is negative"))?;
         let (frame, rest) =

@@ -1,10 +1,9 @@
 //! What is asked of each record of a produced batch: offset, key, timestamp.
 
-use std::ops::RangeInclusive;
-
 use super::plain::Summary;
 use super::{Found, ProduceRules, RecordError, RefusedReason, RefusedRecord};
 use crate::records::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
+use crate::records::stream::Sizes;
 
 /// How many refused records the answer names; the rest are only counted.
 const MAX_NAMED: usize = 1000;
@@ -12,8 +11,7 @@ const MAX_NAMED: usize = 1000;
 /// Collects the answers while the records go by.
 pub(super) struct RecordCheck {
     index: i32,
-    // Offset deltas of records that are free to count; None: each has its index.
-    offset_deltas: Option<RangeInclusive<i32>>,
+    can_renumber: bool,
     is_counted: bool,
     base_timestamp: i64,
     // The timestamp of all records, where the producer set the batch to append time.
@@ -46,7 +44,7 @@ impl RecordCheck {
         };
         Self {
             index: 0,
-            offset_deltas: free_offset_deltas(header, rules),
+            can_renumber: can_renumber(header, rules),
             is_counted: true,
             base_timestamp: header.base_timestamp,
             batch_timestamp: append_time.then_some(header.max_timestamp),
@@ -91,7 +89,7 @@ impl RecordCheck {
         self.index += 1;
         if offset_delta != index {
             self.is_counted = false;
-            if !self.offset_deltas.as_ref().is_some_and(|free| free.contains(&offset_delta)) {
+            if !self.can_renumber {
                 return Err(RecordError::OffsetDelta { index, found: offset_delta });
             }
         }
@@ -119,16 +117,11 @@ impl RecordCheck {
         self.max_timestamp = header.max_timestamp;
     }
 
-    /// What was found in records that took so many bytes when they were decompressed.
-    pub(super) fn finish(self, decompressed_bytes: usize) -> Result<Found, RecordError> {
+    /// Returns what was found, or the records that were rejected.
+    pub(super) fn finish(self, sizes: Sizes) -> Result<Found, RecordError> {
         if self.refused.total == 0 {
             let Self { max_timestamp, max_timestamp_delta, is_counted, .. } = self;
-            return Ok(Found {
-                max_timestamp,
-                max_timestamp_delta,
-                is_counted,
-                decompressed_bytes,
-            });
+            return Ok(Found { max_timestamp, max_timestamp_delta, is_counted, sizes });
         }
         let Refused { timestamp, total, records } = self.refused;
         Err(RecordError::Refused { timestamp, total, records })
@@ -149,15 +142,11 @@ impl RecordCheck {
     }
 }
 
-/// The offset deltas that are taken in any order: all of them where the batch is compressed anew, and its records
-/// are counted again; where none of it is compressed those of the batch and one behind, as some clients count
-/// from 1.
-fn free_offset_deltas(header: &BatchHeader, rules: &ProduceRules) -> Option<RangeInclusive<i32>> {
-    match (header.attributes.compression(), rules.compression) {
-        (Ok(from), Some((to, _))) if from != to => Some(i32::MIN..=i32::MAX),
-        (Ok(Compression::None), _) => Some(0..=header.records_count),
-        _ => None,
-    }
+/// Returns whether wrong offset deltas can be replaced: the batch is uncompressed, or is recompressed anyway.
+/// Kafka fails on wrong offset deltas in all other batches too.
+fn can_renumber(header: &BatchHeader, rules: &ProduceRules) -> bool {
+    let from = header.attributes.compression();
+    from == Ok(Compression::None) || rules.compression.is_some_and(|(to, _)| from != Ok(to))
 }
 
 impl Refused {

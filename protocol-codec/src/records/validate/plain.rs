@@ -34,7 +34,7 @@ pub(super) fn check(view: &BatchView<'_>, check: &mut RecordCheck) -> Result<(),
     }
 }
 
-/// `None` if the records are not well-formed or their offsets lie outside the batch.
+/// `None` if the records are not well-formed or an offset delta is not the index of its record.
 fn summarize(view: &BatchView<'_>) -> Option<Summary> {
     let mut sum = Summary {
         min_timestamp_delta: i64::MAX,
@@ -43,10 +43,9 @@ fn summarize(view: &BatchView<'_>) -> Option<Summary> {
         all_have_keys: true,
     };
     let mut input = view.payload();
-    let count = view.header().records_count;
-    for index in 0..count {
+    for index in 0..view.header().records_count {
         let record = skim(&mut input)?;
-        if !(0..=count).contains(&record.offset_delta) {
+        if record.offset_delta != index {
             return None;
         }
         let delta = record.timestamp_delta;

@@ -3,15 +3,13 @@
 
 use bytes::Bytes;
 
+use super::repair::renumber;
 use super::{Found, ProduceRules, RecordError};
 use crate::records::ValidatedBatch;
 use crate::records::compression::{DecompressError, compress, decompress};
 use crate::records::header::{BATCH_OVERHEAD, BatchHeader, Compression, LOG_OVERHEAD};
 use crate::records::record::{MalformedRecord, RecordIter};
 use crate::records::stream::ReadError;
-use crate::records::varint::{
-    read_varint, read_varlong, varint_len, varlong_len, write_varint, write_varlong,
-};
 
 /// Most bytes that are compressed again: they are held in memory for it. A batch of more stays as its producer
 /// compressed it; consumers read it all the same.
@@ -56,24 +54,5 @@ fn counted(plain: Vec<u8>, count: i32) -> Result<Vec<u8>, MalformedRecord> {
     if records.all(|(record, index)| record.is_ok_and(|record| record.offset_delta == index)) {
         return Ok(plain);
     }
-    let mut out = Vec::with_capacity(plain.len());
-    let mut rest = plain.as_slice();
-    for index in 0..count {
-        let length = read_varint(&mut rest)?;
-        let cut = MalformedRecord::Length { length, remaining: rest.len() };
-        let size = usize::try_from(length).map_err(|_| cut)?;
-        let (mut body, behind) = rest.split_at_checked(size).ok_or(cut)?;
-        rest = behind;
-        // Attributes of records mean nothing; Kafka writes zeros.
-        body = body.get(1..).ok_or(cut)?;
-        let timestamp_delta = read_varlong(&mut body)?;
-        read_varint(&mut body)?;
-        let len = 1 + varlong_len(timestamp_delta) + varint_len(index) + body.len();
-        write_varint(&mut out, i32::try_from(len).map_err(|_| cut)?);
-        out.push(0);
-        write_varlong(&mut out, timestamp_delta);
-        write_varint(&mut out, index);
-        out.extend_from_slice(body);
-    }
-    Ok(out)
+    renumber(&plain, count)
 }

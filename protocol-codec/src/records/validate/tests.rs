@@ -197,16 +197,46 @@ fn compressed_records_count_from_zero() {
 }
 
 #[test]
-fn records_that_are_not_compressed_count_as_they_like_within_their_batch() {
-    for deltas in [&[0, 0, 0], &[1, 2, 3], &[2, 1, 0], &[3, 3, 3]] {
-        let bytes = counting(deltas, Compression::None);
-        let valid = validate(&bytes).unwrap();
-        assert_eq!(valid.to_bytes(0, -1), bytes, "{deltas:?}");
+fn uncompressed_records_are_renumbered() {
+    let expected = counting(&[0, 1, 2], Compression::None);
+    for deltas in [[0, 0, 0], [1, 2, 3], [2, 1, 0], [5, 6, 7], [0, 1, -1], [60, 1, 2]] {
+        let valid = validate(&counting(&deltas, Compression::None)).unwrap();
+        assert_eq!(valid.to_bytes(0, -1), expected, "{deltas:?}");
     }
-    for (deltas, index) in [(&[0, 4, 0], 1), (&[0, 0, -1], 2), (&[60, 0, 0], 0)] {
-        let error = validate(&counting(deltas, Compression::None)).unwrap_err();
-        let found = i32::from(deltas[index]);
-        assert_eq!(error, RecordError::OffsetDelta { index: index as i32, found });
+}
+
+#[test]
+fn renumbering_may_grow_a_batch_beyond_the_size_limit() {
+    let bytes = counting(&[0; 100], Compression::None);
+    let rules = ProduceRules { max_message_bytes: bytes.len(), ..ProduceRules::default() };
+    let written = validate_produce(&bytes, &rules, NOW).unwrap().to_bytes(0, -1);
+    // Offset deltas from 64 on take two bytes.
+    assert_eq!(written.len(), bytes.len() + 36);
+    let mut deltas = Vec::new();
+    BatchView::read(&written).unwrap().offset_deltas(|delta| deltas.push(delta)).unwrap();
+    assert_eq!(deltas, Vec::from_iter(0..100));
+}
+
+#[test]
+fn bytes_after_the_compressed_data_are_removed() {
+    let extended = |bytes: &Bytes, trailing: &[u8]| {
+        let longer: Bytes = [bytes.as_ref(), trailing].concat().into();
+        with_header(&longer, |header| header.batch_length += trailing.len() as i32)
+    };
+    for (kind, trailing) in [
+        (Compression::Gzip, [0_u8].as_slice()),
+        (Compression::Gzip, b"\x1f\x8b is not another gzip member".as_slice()),
+        (Compression::Lz4, b"not another frame".as_slice()),
+        (Compression::Snappy, b"abc".as_slice()),
+    ] {
+        let bytes = filled(builder(kind), 1000);
+        let valid = validate(&extended(&bytes, trailing)).unwrap();
+        assert_eq!(valid.to_bytes(0, -1), bytes, "{kind:?}");
+    }
+    // Kafka rejects these too.
+    for kind in [Compression::None, Compression::Snappy, Compression::Zstd] {
+        let error = validate(&extended(&filled(builder(kind), 3), b"trailing")).unwrap_err();
+        assert_eq!(error.code(), ErrorCode::InvalidRecord, "{kind:?}");
     }
 }
 

@@ -3,10 +3,12 @@
 use crate::against::{Session, wire};
 use bytes::Bytes;
 use protocol_codec::Uuid;
-use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic};
 use protocol_codec::messages::produce::{PartitionProduceData, Request, TopicProduceData};
 use protocol_codec::records::{BATCH_OVERHEAD, BatchBuilder, Compression};
 use protocol_codec::wire::Records;
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::tool::kcat;
 use tests::topics::create_topic;
 
 /// A time that lies in the past for every test run.
@@ -194,25 +196,50 @@ fn counting(deltas: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// Some clients leave the numbers to the broker, or count from 1: what they sent comes back as it came.
+/// A gzip batch of two records, followed by `trailing`.
+fn gzip_followed_by(trailing: &[u8]) -> Bytes {
+    let mut builder = BatchBuilder::new().compression(Compression::Gzip, None);
+    for _ in 0..2 {
+        builder.append(TIMESTAMP, Some(b"k"), Some(b"v"), &[]).unwrap();
+    }
+    let mut bytes = [builder.build().unwrap().as_ref(), trailing].concat();
+    let length = bytes.len() as i32 - 12;
+    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    seal(&mut bytes);
+    bytes.into()
+}
+
+/// Batches of two records each that Kafka stores although consumers cannot read them completely.
+fn malformed_batches() -> Vec<Bytes> {
+    let mut batches = Vec::from([[5, 6], [0, 0], [1, 2], [1, 0]].map(|deltas| counting(&deltas)));
+    batches.push(gzip_followed_by(b"trailing bytes"));
+    batches
+}
+
 #[test]
-fn oddly_counted_records_are_taken_and_given_back() {
+fn wrong_offset_deltas_and_trailing_bytes_are_accepted() {
     wire(|session| {
-        let _ = session.topic("produce-counting", 1);
-        for deltas in [&[0, 0, 0], &[1, 2, 3], &[2, 1, 0], &[0, 1, 2]] {
-            let request = request("produce-counting", Uuid::ZERO, 9, 0, counting(deltas));
+        let _ = session.topic("produce-malformed", 1);
+        for batch in malformed_batches() {
+            let request = request("produce-malformed", Uuid::ZERO, 9, 0, batch);
             assert_eq!(session.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
         }
-        for fetch_offset in 0..12 {
-            let partition =
-                FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
-            let partitions = vec![partition];
-            let topic =
-                FetchTopic { topic: "produce-counting".into(), partitions, ..Default::default() };
-            let fetch = fetch::Request { topics: vec![topic], ..Default::default() };
-            let _ = session.ask(11, &fetch);
-        }
     });
+}
+
+#[test]
+fn consumers_read_every_record_of_repaired_batches() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, "repaired", 1, &[]);
+    for batch in malformed_batches() {
+        let response = client.call(9, &request("repaired", Uuid::ZERO, 9, 0, batch));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+    let read = kcat(&broker.bootstrap(), "-C -t repaired -o beginning -e -q -f %o:%s,", "");
+    assert_eq!(read, "0:v,1:v,2:v,3:v,4:v,5:v,6:v,7:v,8:v,9:v,");
+    broker.stop();
 }
 
 /// Whether a batch belongs to a transaction says its own bit.

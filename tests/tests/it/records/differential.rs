@@ -1,7 +1,7 @@
 //! The same produced batches to Kafka's validation and to ours: thousands of good, changed and broken ones.
 //!
-//! What both accept must be written with the same bytes, and what both refuse has the same code. Where they
-//! may differ is listed in [`may_be_stricter`]; Kafka never refuses what we accept.
+//! What both accept must be written with the same bytes unless we repair it, and what both refuse has the same
+//! code. Where they may differ is listed in [`may_be_stricter`]; Kafka never refuses what we accept.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::{compress, decompress};
 use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchHeader, Compression, Header, ProduceRules, ReadError,
-    RecordError, TimestampType, validate_produce,
+    RecordError, RecordView, TimestampType, validate_produce,
 };
 use tests::numbers::Numbers;
 
@@ -142,6 +142,20 @@ fn offset_cases(cases: &mut Vec<Case>) {
     }
 }
 
+// Bytes after the end of the records or of the compressed data.
+fn trailing_cases(cases: &mut Vec<Case>) {
+    for rules in rules_to_try() {
+        for kind in Compression::ALL {
+            let bytes = good(kind);
+            for count in [1, 3, 40] {
+                let payload = [&bytes[BATCH_OVERHEAD..], &vec![b'Z'; count]].concat();
+                let bytes = with_checksum(header_of(&bytes), &payload);
+                cases.push(Case { rules: rules.clone(), bytes });
+            }
+        }
+    }
+}
+
 // Keyless records, timestamps of all kinds, several batches, cuts, wrong checksums and magics.
 fn other_cases(cases: &mut Vec<Case>) {
     let mut push = |rules: &ProduceRules, bytes: &[u8]| {
@@ -226,11 +240,10 @@ fn encode(cases: &[Case]) -> Vec<u8> {
 /// What we refuse and Kafka accepts, or calls an unknown server error.
 fn may_be_stricter(error: &RecordError, compressed: bool, kafka_accepts: bool) -> bool {
     match error {
-        // Records that are not compressed may count as they like in Kafka, here near their batch; on
-        // compressed ones it fails.
-        RecordError::OffsetDelta { .. } => kafka_accepts != compressed,
-        // The sizes inside compressed records are not added up, and what follows the compressed data, or
-        // fails a checksum that some of Kafka's readers do not look at, is not seen.
+        // Kafka throws when it tries to renumber compressed records.
+        RecordError::OffsetDelta { .. } => compressed && !kafka_accepts,
+        // Kafka does not add up the sizes inside compressed records, and skips some checks of the
+        // compressed data that other clients make.
         RecordError::Records(ReadError::Malformed(_) | ReadError::Decompress(_)) => compressed,
         // Ids that do not exist, and headers that are cut, end in an exception of Java's.
         RecordError::Compression(_) | RecordError::Corrupt(_) => !kafka_accepts,
@@ -241,6 +254,24 @@ fn may_be_stricter(error: &RecordError, compressed: bool, kafka_accepts: bool) -
 fn bytes_of(hex: &str) -> Bytes {
     let digits = (0..hex.len()).step_by(2);
     digits.map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+/// Returns whether both batches hold the same records, and `ours` has the offset deltas 0, 1, 2, ...
+fn is_repaired_copy(ours: &Bytes, kafka: &Bytes) -> bool {
+    let (ours, kafka) = (Batch::read(ours).unwrap(), Batch::read(kafka).unwrap());
+    let (ours, kafka) = (ours.view(), kafka.view());
+    let header = BatchHeader {
+        batch_length: ours.header().batch_length,
+        crc: ours.header().crc,
+        ..*kafka.header()
+    };
+    let our_records = ours.plain_records(1 << 20).unwrap();
+    let kafka_records = kafka.plain_records(1 << 20).unwrap();
+    let renumbered = kafka_records
+        .iter()
+        .zip(0..)
+        .map(|(record, offset_delta)| RecordView { offset_delta, ..record.unwrap() });
+    header == *ours.header() && our_records.iter().map(Result::unwrap).eq(renumbered)
 }
 
 fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
@@ -267,6 +298,8 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
                 && text::of(&written) == text::of(&bytes_of(words[1]))
             {
                 Ok("compressed again, with the same records")
+            } else if is_repaired_copy(&written, &bytes_of(words[1])) {
+                Ok(if compressed { "trailing bytes removed" } else { "renumbered" })
             } else {
                 Err(format!("ours is {hex}"))
             }
@@ -300,6 +333,7 @@ fn kafka_validates_alike() {
     header_cases(&mut cases);
     other_cases(&mut cases);
     offset_cases(&mut cases);
+    trailing_cases(&mut cases);
     random_cases(&mut cases);
     let answers = java("validate", Some(&encode(&cases)));
     assert_eq!(answers.lines().count(), cases.len());
@@ -316,4 +350,5 @@ fn kafka_validates_alike() {
     }
     assert!(differing.is_empty(), "{tally:?}\n{differing}");
     assert!(tally["written the same"] > 300 && tally["refused alike"] > 1000, "{tally:?}");
+    assert!(tally["renumbered"] > 40 && tally["trailing bytes removed"] > 20, "{tally:?}");
 }
