@@ -22,9 +22,9 @@ use super::rate::Windows;
 use crate::broker::Clock;
 use crate::config::ConnectionRateConfig;
 
-/// So many addresses of one IPv6 network have a limit each: more than there are pods on a machine. All further
-/// ones share that of the network.
-const ADDRESSES_MAX: usize = 256;
+/// The number of addresses in one IPv6 network (/64) that are metered separately; further addresses share the
+/// network's meter. This only bounds memory. It is high because a whole Kubernetes cluster can be in one network.
+const ADDRESSES_MAX: usize = 25_000;
 
 /// The bits of an IPv6 address that its user cannot choose.
 const NETWORK_MASK: u128 = !(u64::MAX as u128);

@@ -126,6 +126,20 @@ fn connections_of_one_user_share_his_quota_and_client_ids_have_their_own() {
     assert_eq!(quotas.record_at(&produce(&bob, "a", 5000), 0), Duration::from_secs(5));
 }
 
+/// Kafka's `DefaultQuotaCallback` looks up only quotas of users for an empty client ID.
+#[test]
+fn only_user_quotas_apply_to_an_empty_client_id() {
+    let quotas = quotas(&image(&[
+        (&[("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", ""), ("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", "alice"), ("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
+    ]));
+    let (alice, bob) = (connection("alice"), connection("bob"));
+    assert_eq!(quotas.record_at(&produce(&bob, "", 20_000), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&alice, "", 20_000), 0), Duration::from_secs(10));
+}
+
 #[test]
 fn a_changed_quota_holds_for_the_next_request_and_what_was_measured_counts() {
     let alice: &[_] = &[("user", "alice")];

@@ -107,7 +107,11 @@ impl ClientQuotasImage {
     }
 
     /// What a client may use: of the quotas that match it the most specific one counts, in Kafka's order.
+    /// As in Kafka, only quotas of users apply to a client with an empty client ID.
     pub fn limit(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<Limit> {
+        let has_client_id = !client_id.is_empty();
+        let applies =
+            |entity: &QuotaEntity| has_client_id || entity.iter().all(|(kind, _)| **kind == *USER);
         let (user, client_id) = (Arc::<str>::from(user), Arc::<str>::from(client_id));
         let of_user = |name: Option<&Arc<str>>| (Arc::from(USER), name.cloned());
         let of_client = |name: Option<&Arc<str>>| (Arc::from(CLIENT_ID), name.cloned());
@@ -125,10 +129,12 @@ impl ClientQuotasImage {
             (vec![of_client(client_id)], &all_of_client),
             (vec![of_client(None)], &all_of_client),
         ];
-        by_precedence.into_iter().find_map(|(entity, share)| {
-            let amount = *self.of(&entity)?.get(key.name())?;
-            Some(Limit { share: share(), amount })
-        })
+        by_precedence.into_iter().filter(|(entity, _)| applies(entity)).find_map(
+            |(entity, share)| {
+                let amount = *self.of(&entity)?.get(key.name())?;
+                Some(Limit { share: share(), amount })
+            },
+        )
     }
 
     /// Removing what is not there changes nothing, as in Kafka.

@@ -68,15 +68,14 @@ fn an_address_that_is_too_fast_is_refused_and_takes_nothing_from_others() {
     assert_eq!(come(&rates, BUSY, "B", 10, 0), [10, 0, 0]);
 }
 
-/// As many as he likes has who has one.
 #[test]
-fn the_addresses_of_one_network_are_no_way_round_a_limit() {
+fn ipv6_addresses_share_a_limit_only_beyond_the_memory_bound() {
     let rates = rates(&[]);
     let own = "2001:db8:1::1";
     let key = QuotaKey::ConnectionCreationRate;
     rates.follow(&image(&[(&[(IP, "")], key, 1.0), (&[(IP, own)], key, 2.0)]));
-    // As in Kafka each has its own limit, as long as there may be a machine behind each.
-    for host in 0..256 {
+    // As in Kafka each address has its own limit.
+    for host in 0..25_000 {
         assert_eq!(come(&rates, &format!("2001:db8:1::a:{host:x}"), "A", 11, 0), [10, 1, 0]);
     }
     let further = (0..100).map(|host| come(&rates, &format!("2001:db8:1::b:{host:x}"), "A", 1, 0));
