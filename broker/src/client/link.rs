@@ -225,8 +225,8 @@ async fn secure(
     config: &ClientConfig,
 ) -> Result<Transport, String> {
     let Some(tls) = &config.security.tls else { return Ok(Transport::Plain(socket)) };
-    let name = tls.name(&address.host).map_err(|error| error.to_string())?;
-    let connected = TlsStream::connect(socket, tls.config(), name).await;
+    let (tls, name) = tls.for_host(&address.host).map_err(|error| error.to_string())?;
+    let connected = TlsStream::connect(socket, tls, name).await;
     Ok(Transport::Tls(Box::new(connected.map_err(|error| error.to_string())?)))
 }
 

@@ -1,10 +1,7 @@
 //! Mistakes in the set-up of a secured node that show only later, or never: each is said at the start, with
 //! the line that mends it.
 
-use std::sync::Arc;
-
 use controller::image::security::ScramImage;
-use rustls::SignatureScheme;
 
 use super::first_users::FirstUser;
 use super::sasl::scram::ScramMechanism;
@@ -12,17 +9,6 @@ use super::tls::NodeTls;
 use crate::config::tls::ClientAuth;
 use crate::config::{BrokerConfig, Endpoint, Exceptions, SaslMechanism, SecurityProtocol};
 use crate::security::Principal;
-
-/// What a key of a certificate may sign with: one of them fits every key.
-const SCHEMES: [SignatureScheme; 7] = [
-    SignatureScheme::ECDSA_NISTP256_SHA256,
-    SignatureScheme::ECDSA_NISTP384_SHA384,
-    SignatureScheme::ECDSA_NISTP521_SHA512,
-    SignatureScheme::ED25519,
-    SignatureScheme::RSA_PSS_SHA256,
-    SignatureScheme::RSA_PKCS1_SHA256,
-    SignatureScheme::RSA_PKCS1_SHA1,
-];
 
 /// A listener by which nodes speak to each other, and who this node is there.
 #[derive(Debug)]
@@ -255,9 +241,7 @@ fn by_certificate(config: &BrokerConfig, tls: &NodeTls, listener: &str) -> Optio
     if client_auth(config, listener) == ClientAuth::None {
         return Some(Principal::anonymous());
     }
-    let client = tls.client(listener)?.config();
-    let own: Arc<_> = client.client_auth_cert_resolver.resolve(&[], &SCHEMES)?;
-    tls.server(listener)?.principal(&own.cert).ok()
+    tls.server(listener)?.own_principal().ok()
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@
 //! | `verify.rs` | the same as rustls asks it |
 //! | `hosts.rs` | whether it names the host |
 //! | `protocols.rs` | TLS versions and cipher suites |
+//! | `provider.rs`, `rsa_pss.rs` | the cryptographic algorithms, including those that rustls lacks |
+//! | `server_name.rs` | accepting server names (SNI) that rustls rejects |
+//! | `unsupported.rs` | error messages for unsupported keys and signatures |
 //! | `name.rs`, `mapping.rs` | from a certificate to a principal |
 //! | `explain.rs` | failed handshakes in words |
 
@@ -27,9 +30,13 @@ mod material;
 mod name;
 mod node;
 mod protocols;
+mod provider;
 mod renewal;
+mod rsa_pss;
+mod server_name;
 mod store;
 mod trust;
+mod unsupported;
 mod verify;
 
 use std::sync::Arc;
@@ -48,6 +55,7 @@ pub use self::expiry::Expiry;
 pub use self::explain::explain;
 pub use self::material::{TlsError, authorities};
 pub use self::node::NodeTls;
+pub use self::server_name::hide_invalid_server_name;
 
 /// How a listener speaks TLS with those who connect.
 #[derive(Debug)]
@@ -95,7 +103,7 @@ impl ServerTls {
 
     /// The names that the certificate has, if it does not have that of this host: who is sent there and looks, goes.
     pub fn names_instead_of(&self, host: &str) -> Option<String> {
-        let (shown, host) = (&self.0.load().shown, ServerName::try_from(host).ok()?);
+        let (shown, host) = (&self.0.load().shown, hosts::server_name(host).ok()?);
         match hosts::check(&renewal::own(shown)?, &host) {
             Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented,
@@ -114,6 +122,14 @@ impl ServerTls {
         let (_, own) = X509Certificate::from_der(own).map_err(|_| NoPrincipal::Unreadable)?;
         let name = self.0.load().rules.apply(&name::rfc2253(own.subject()))?;
         Ok(Principal::user(&name))
+    }
+
+    /// Returns the principal that this listener's own certificate maps to.
+    ///
+    /// # Errors
+    /// As [`Self::principal`].
+    pub fn own_principal(&self) -> Result<Principal, NoPrincipal> {
+        self.principal(&self.0.load().shown)
     }
 }
 
@@ -142,17 +158,20 @@ impl ClientTls {
         Self(ArcSwap::from_pointee(config))
     }
 
-    /// What the next connection is made with.
-    pub fn config(&self) -> Arc<ClientConfig> {
-        self.0.load_full()
-    }
-
-    /// The name of the host that a connection is made to, as its certificate is asked for it.
+    /// Returns the configuration for a new connection to `host`, and the name to connect with.
     ///
     /// # Errors
-    /// No host has such a name.
-    pub fn name(&self, host: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
-        ServerName::try_from(host.to_owned())
+    /// `host` is neither a host name nor an IP address.
+    pub fn for_host(
+        &self,
+        host: &str,
+    ) -> Result<(Arc<ClientConfig>, ServerName<'static>), InvalidDnsNameError> {
+        let (mut config, name) = (self.0.load_full(), hosts::server_name(host)?);
+        if ServerName::try_from(host).is_err() {
+            // The name is a placeholder, which the server must not see.
+            Arc::make_mut(&mut config).enable_sni = false;
+        }
+        Ok((config, name))
     }
 }
 
@@ -167,7 +186,7 @@ pub(super) fn examine(
     use self::trust::{PeerRole, Trust};
 
     let (own, intermediates) = shown.split_first()?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let provider = Arc::new(provider::provider());
     let trust = Trust::new(trusted, &provider);
     trust.judge(PeerRole::Client, own, intermediates, now).ok()?;
     let (_, own) = X509Certificate::from_der(own).ok()?;

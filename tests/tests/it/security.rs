@@ -14,4 +14,5 @@ mod quotas;
 mod sasl;
 mod secrets;
 mod tls;
+mod tls_algorithms;
 pub(crate) mod users;

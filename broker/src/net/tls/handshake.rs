@@ -22,7 +22,7 @@ use super::TlsStream;
 use super::session::Session;
 use crate::net::foreign::{self, Foreign};
 use crate::net::strangers::{PATIENCE, Patience};
-use crate::security::tls::{NoPrincipal, explain};
+use crate::security::tls::{NoPrincipal, explain, hide_invalid_server_name};
 
 /// A step of the handshake is read in pieces of this size: most are smaller.
 const READ_BYTES: usize = 4 << 10;
@@ -182,6 +182,9 @@ impl TlsStream {
     /// Does what follows from what has come.
     fn go_on(&mut self) -> io::Result<()> {
         let mut received = std::mem::take(&mut self.received);
+        if matches!(self.session, Session::Server(_)) {
+            hide_invalid_server_name(&mut received);
+        }
         self.open(&mut received, &mut ReadBuf::new(&mut []))
     }
 

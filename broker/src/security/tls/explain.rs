@@ -4,25 +4,46 @@ use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 use rustls_pki_types::UnixTime;
 use x509_parser::prelude::ASN1Time;
 
+use super::hosts;
+use super::unsupported::Unsupported;
+
 /// One sentence, without a full stop.
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => explain_certificate(error),
         Error::AlertReceived(alert) => explain_alert(*alert),
         Error::NoCertificatesPresented => {
-            "the other side shows no certificate, and ssl.client.auth=required asks for one".into()
+            "the other side shows no certificate, and ssl.client.auth=required asks for one. A client also \
+             withholds a certificate whose key cannot be used: Ed448, DSA, or RSA-PSS before TLS 1.3"
+                .into()
         }
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
-            "both sides have no cipher suite in common (ssl.cipher.suites, or the kind of the key)"
+            "the peers have no cipher suite in common. CBC cipher suites and RSA key exchange are not supported; \
+             enable TLS 1.3, or ECDHE with AES-GCM or ChaCha20, on the client, and check that \
+             ssl.cipher.suites matches the type of the broker's key"
+                .into()
+        }
+        Error::PeerIncompatible(PeerIncompatible::NoKxGroupsInCommon) => {
+            "the peers have no key exchange in common. RSA key exchange and finite-field DHE are not supported; \
+             enable ECDHE with X25519, P-256, P-384 or P-521 on the client"
+                .into()
+        }
+        Error::PeerIncompatible(PeerIncompatible::NoSignatureSchemesInCommon) => {
+            "the client offers no signature scheme for the broker's key. SHA-1 is not supported, and an RSA-PSS \
+             key requires TLS 1.3; upgrade the client, or give the broker an RSA or P-256 key"
                 .into()
         }
         Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled
             | PeerIncompatible::SupportedVersionsExtensionRequired
+            // Clients of TLS 1.1 and older do not send this extension.
+            | PeerIncompatible::SignatureAlgorithmsExtensionRequired
             | PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig,
-        ) => "both sides have no TLS version in common (ssl.enabled.protocols)".into(),
+        ) => "the peers have no TLS version in common. TLS 1.0 and 1.1 are not supported; enable TLS 1.2 or \
+              1.3 on both (ssl.enabled.protocols)"
+            .into(),
         other => other.to_string(),
     }
 }
@@ -42,7 +63,7 @@ fn explain_certificate(error: &CertificateError) -> String {
                 .into()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let (named, wanted) = (names(presented), expected.to_str());
+            let (named, wanted) = (names(presented), hosts::host_of(expected));
             format!(
                 "the other side's certificate names {named}, and not {wanted}: make one with {wanted} as \
                  subject alternative name, or use a name that it has"
@@ -54,6 +75,7 @@ fn explain_certificate(error: &CertificateError) -> String {
         CertificateError::BadSignature => {
             "the other side's certificate is not signed by whom it names, or it has not its key".into()
         }
+        CertificateError::Other(other) if other.0.is::<Unsupported>() => other.to_string(),
         other => format!("the other side's certificate is refused: {other}"),
     }
 }

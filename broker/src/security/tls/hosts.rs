@@ -5,9 +5,35 @@
 use std::net::IpAddr;
 
 use rustls::{CertificateError, Error};
-use rustls_pki_types::ServerName;
+use rustls_pki_types::{InvalidDnsNameError, ServerName};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
+
+/// A top-level domain that never resolves (RFC 6761), so no real host ends in it.
+const PLACEHOLDER_SUFFIX: &str = ".invalid";
+
+/// Converts a host to the name that rustls passes to [`check`].
+///
+/// rustls cannot represent a name that ends in a number, such as `kafka.1`. Such a name gets a placeholder suffix,
+/// which [`host_of`] removes again.
+pub(super) fn server_name(host: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
+    match ServerName::try_from(host.to_owned()) {
+        // Without a letter, the host is a malformed IP address and must not match a DNS name.
+        Err(_) if host.contains(char::is_alphabetic) => {
+            ServerName::try_from(format!("{host}{PLACEHOLDER_SUFFIX}"))
+        }
+        name => name,
+    }
+}
+
+/// Returns the host from which [`server_name`] made `name`.
+pub(super) fn host_of(name: &ServerName<'_>) -> String {
+    let name = name.to_str();
+    match name.strip_suffix(PLACEHOLDER_SUFFIX) {
+        Some(host) if ServerName::try_from(host).is_err() => host.to_owned(),
+        _ => name.to_string(),
+    }
+}
 
 pub(super) fn check(certificate: &X509Certificate<'_>, host: &ServerName<'_>) -> Result<(), Error> {
     let alternatives = certificate.subject_alternative_name();
@@ -21,7 +47,7 @@ pub(super) fn check(certificate: &X509Certificate<'_>, host: &ServerName<'_>) ->
     }
     let is_named = match host {
         ServerName::IpAddress(wanted) => addresses.contains(&IpAddr::from(*wanted)),
-        host => names.iter().any(|name| matches(name, &host.to_str())),
+        host => names.iter().any(|name| matches(name, &host_of(host))),
     };
     if is_named {
         return Ok(());

@@ -12,8 +12,10 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::store::Store;
+use super::{renewal, rsa_pss, unsupported};
 
 /// At least one key with its certificate.
 #[derive(Debug)]
@@ -42,11 +44,21 @@ impl Identity {
         }
         let mut identities = Vec::new();
         for key in store.keys {
-            let key = provider.key_provider.load_private_key(key);
-            let key = key.map_err(|error| IdentityError::UnusableKey(error.to_string()))?;
-            if let Some(chain) = chain(&*key, &store.certificates) {
-                identities.push(Arc::new(CertifiedKey::new(chain, key)));
+            let key = provider.key_provider.load_private_key(rsa_pss::loadable(key));
+            let key = key.map_err(|error| {
+                // rustls does not say why it rejects a key, but the key's certificate may show it.
+                unsupported_key(&store.certificates)
+                    .unwrap_or_else(|| IdentityError::UnusableKey(error.to_string()))
+            })?;
+            let Some(chain) = chain(&*key, &store.certificates) else { continue };
+            if let Some(error) = unsupported_key(&chain) {
+                return Err(error);
             }
+            let key = {
+                let own = renewal::own(&chain).ok_or(IdentityError::Unfit)?;
+                rsa_pss::restrict(key, own.public_key())
+            };
+            identities.push(Arc::new(CertifiedKey::new(chain, key)));
         }
         if identities.is_empty() { Err(IdentityError::Unfit) } else { Ok(Self(identities)) }
     }
@@ -63,16 +75,26 @@ impl Identity {
     }
 }
 
+/// Returns an error if the key of the first certificate is not supported.
+fn unsupported_key(certificates: &[CertificateDer<'_>]) -> Option<IdentityError> {
+    let key = unsupported::key(renewal::own(certificates)?.public_key())?;
+    Some(IdentityError::UnusableKey(format!("the certificate has {key}")))
+}
+
 /// The certificate of a key, and after it those of its issuers as far as they are there.
 fn chain(
     key: &dyn SigningKey,
     certificates: &[CertificateDer<'static>],
 ) -> Option<Vec<CertificateDer<'static>>> {
     let public_key = key.public_key()?;
+    // Only the key bits are compared, because an RSA-PSS key was loaded as an ordinary RSA key.
+    let (_, public_key) = SubjectPublicKeyInfo::from_der(public_key.as_ref()).ok()?;
+    let bits: &[u8] = &public_key.subject_public_key.data;
     let parse = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed).ok();
     let mut left: Vec<_> =
         certificates.iter().filter_map(|der| Some((der, parse(der.as_ref())?))).collect();
-    let own = left.iter().position(|(_, own)| own.public_key().raw == public_key.as_ref())?;
+    let own =
+        left.iter().position(|(_, own)| *own.public_key().subject_public_key.data == *bits)?;
     let (own, mut last) = left.remove(own);
     let mut chain = vec![own.clone()];
     while last.issuer().as_raw() != last.subject().as_raw() {
@@ -89,7 +111,8 @@ fn chain(
 
 impl ResolvesServerCert for Identity {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.choose(client_hello.signature_schemes())
+        // If no key fits, rustls reports the real reason, such as no common cipher suite, only if it gets a key.
+        self.choose(client_hello.signature_schemes()).or_else(|| self.0.first().cloned())
     }
 }
 

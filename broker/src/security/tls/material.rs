@@ -14,6 +14,7 @@ use super::ServerSide;
 use super::identity::{Identity, IdentityError};
 use super::mapping::{MappingRules, RuleError};
 use super::protocols::{NothingSpoken, Spoken};
+use super::provider::provider;
 use super::store::{Passwords, Purpose, Store, StoreError};
 use super::trust::{PeerRole, Trust};
 use super::verify;
@@ -194,7 +195,7 @@ impl Material {
 
     /// Whether who trusts the same as we do would believe us: other nodes have the same truststore.
     pub(super) fn trusts_itself(&self) -> Result<(), Problem> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = Arc::new(provider());
         let Some(identity) = self.identity(&provider)? else { return Ok(()) };
         let Some((own, issuers)) = identity.shown().split_first() else { return Ok(()) };
         let judged = self.trust(&provider)?.judge(PeerRole::Server, own, issuers, UnixTime::now());
@@ -209,7 +210,7 @@ impl Material {
 
     /// The certificate that both ends show, with those of its issuers; none without a keystore.
     pub(super) fn shown(&self) -> Result<Vec<CertificateDer<'static>>, Problem> {
-        let identity = self.identity(&aws_lc_rs::default_provider())?;
+        let identity = self.identity(&provider())?;
         Ok(identity.map_or_else(Vec::new, |identity| identity.shown().to_vec()))
     }
 

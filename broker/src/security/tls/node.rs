@@ -224,7 +224,7 @@ impl ListenerTls {
 /// The hosts to which clients and other nodes are sent for a listener of this node.
 fn hosts(config: &BrokerConfig, listener: &str) -> Vec<ServerName<'static>> {
     let hosts = config.hosts_of(listener).into_iter();
-    hosts.filter_map(|host| ServerName::try_from(host.to_owned()).ok()).collect()
+    hosts.filter_map(|host| super::hosts::server_name(host).ok()).collect()
 }
 
 fn say_kept(listener: &str, problem: &Problem) {

@@ -3,9 +3,11 @@
 //! What we do not speak is left out with a warning, as long as something is left: files name old protocols
 //! beside new ones, and suites with CBC beside better ones.
 
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+
+use super::provider::provider;
 
 /// What a listener speaks, and what it was asked for and does not.
 #[derive(Debug)]
@@ -41,7 +43,7 @@ impl Spoken {
         if versions.is_empty() {
             return Err(NothingSpoken::Protocol(protocols.join(",")));
         }
-        let mut provider = aws_lc_rs::default_provider();
+        let mut provider = provider();
         let is_spoken = |suite: &SupportedCipherSuite| versions.contains(&suite.version());
         provider.cipher_suites.retain(is_spoken);
         if !suites.is_empty() {

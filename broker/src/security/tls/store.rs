@@ -12,6 +12,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::FromDer as _;
 use x509_parser::prelude::X509Certificate;
 
+pub(super) use self::pkcs12::tlv;
+
 /// What a store holds.
 #[derive(Debug, Default)]
 pub(super) struct Store {

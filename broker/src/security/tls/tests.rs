@@ -129,7 +129,8 @@ fn client(settings: &[String], more: &[&str]) -> ClientTls {
 
 /// Connects both, and says who the client is to the server, or who of them refuses and why.
 fn meet(server: &ServerTls, client: &ClientTls, host: &str) -> Result<String, String> {
-    let mut near = ClientConnection::new(client.config(), client.name(host).unwrap()).unwrap();
+    let (config, name) = client.for_host(host).unwrap();
+    let mut near = ClientConnection::new(config, name).unwrap();
     let mut far = ServerConnection::new(server.config()).unwrap();
     while near.is_handshaking() || far.is_handshaking() {
         pass(&mut near, &mut far).map_err(|error| format!("server: {}", explain(&error)))?;
@@ -250,6 +251,22 @@ fn mistakes_with_certificates_are_named() {
     assert!(unknown.contains("not in ssl.truststore: add it there"), "{unknown}");
     let blind = client(&alice, &["ssl.endpoint.identification.algorithm="]);
     assert_eq!(meet(&broker, &blind, "kafka-2"), Ok("User:ANONYMOUS".into()));
+}
+
+#[test]
+fn host_names_that_end_in_a_number_are_verified() {
+    let (files, ca) = (Files::new(), Authority::new("ca"));
+    let alice = client(&files.who("alice", &ca.person("alice"), &[&ca.pem]), &[]);
+    let connect = |certified: &str, host: &str| {
+        let params = CertificateParams::new(vec![certified.to_owned()]).unwrap();
+        meet(&server(&files.who("broker", &ca.sign(&params), &[&ca.pem]), &[]), &alice, host)
+    };
+    assert_eq!(connect("kafka.1", "kafka.1"), Ok("User:ANONYMOUS".into()));
+    for other in ["kafka.2", "kafka.1.invalid", "kafka.*.invalid"] {
+        let error = connect(other, "kafka.1").unwrap_err();
+        assert!(error.contains(&format!("names {other}, and not kafka.1:")), "{error}");
+    }
+    assert!(alice.for_host("10.1").is_err());
 }
 
 #[test]

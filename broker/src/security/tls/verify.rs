@@ -12,8 +12,10 @@ use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, Unix
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::hosts;
+use super::provider::key_algorithm;
 use super::trust::{PeerRole, Trust};
+use super::unsupported::{self, Unsupported};
+use super::{hosts, rsa_pss, server_name};
 use crate::config::tls::ClientAuth;
 
 /// Judges who connects to us.
@@ -79,7 +81,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signatures.tls12(message, certificate, signed)
+        self.signatures.tls12(&server_name::restore(message), certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -145,7 +147,38 @@ impl Signatures {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let certificate = parse(certificate)?;
-        let (algorithm, key) = public_key(certificate.public_key())?;
+        let key = certificate.public_key();
+        self.verify_by_key_algorithm(message, key, signed).map_err(|error| real_reason(key, error))
+    }
+
+    fn tls13(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let certificate = parse(certificate)?;
+        let key = certificate.public_key();
+        // rustls tries only the first algorithm of a scheme, but an RSA-PSS key has several encodings.
+        let verified = if rsa_pss::SCHEMES.iter().any(|scheme| scheme.pss == signed.scheme) {
+            self.verify_by_key_algorithm(message, key, signed)
+        } else {
+            let raw_key = SubjectPublicKeyInfoDer::from(key.raw);
+            let algorithms = &self.0.signature_verification_algorithms;
+            verify_tls13_signature_with_raw_key(message, &raw_key, signed, algorithms)
+        };
+        verified.map_err(|error| real_reason(key, error))
+    }
+
+    /// Verifies a signature with the algorithm of its scheme that matches the type of `key`.
+    fn verify_by_key_algorithm(
+        &self,
+        message: &[u8],
+        key: &SubjectPublicKeyInfo<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithm = key_algorithm(key).ok_or(CertificateError::BadEncoding)?;
+        let key: &[u8] = &key.subject_public_key.data;
         let schemes = self.0.signature_verification_algorithms.mapping;
         let scheme = schemes.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = scheme.into_iter().flat_map(|(_, algorithms)| algorithms.iter());
@@ -156,18 +189,6 @@ impl Signatures {
             return Err(CertificateError::BadSignature.into());
         }
         Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn tls13(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = parse(certificate)?;
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
     }
 
     fn schemes(&self) -> Vec<SignatureScheme> {
@@ -182,11 +203,7 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
     }
 }
 
-/// The algorithm of a key, in DER without its frame, and the key itself.
-fn public_key<'a>(info: &'a SubjectPublicKeyInfo<'_>) -> Result<(&'a [u8], &'a [u8]), Error> {
-    use x509_parser::asn1_rs::{Any, FromDer as _};
-    let read = |der| Any::from_der(der).map_err(|_| Error::from(CertificateError::BadEncoding));
-    let (_, info_content) = read(info.raw)?;
-    let (_, algorithm) = read(info_content.data)?;
-    Ok((algorithm.data, &info.subject_public_key.data))
+/// Replaces the error of a failed verification if the peer's key is not supported.
+fn real_reason(key: &SubjectPublicKeyInfo<'_>, error: Error) -> Error {
+    unsupported::key(key).map_or(error, |key| Unsupported::Key(key).into())
 }

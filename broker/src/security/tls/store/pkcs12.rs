@@ -67,7 +67,7 @@ pub(super) fn decrypt_key(
 }
 
 /// Tag, length and content in DER.
-fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+pub(in crate::security::tls) fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let length = content.len().to_be_bytes();
     let length: Vec<u8> = length.into_iter().skip_while(|byte| *byte == 0).collect();

@@ -7,10 +7,12 @@
 
 use rustls::{CertificateError, Error};
 use rustls_pki_types::{CertificateDer, UnixTime};
-use x509_parser::extensions::ParsedExtension;
+use x509_parser::extensions::{ParsedExtension, PolicyInformation};
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Version};
 
 use super::{Anchor, PeerRole};
+use crate::security::tls::provider::{SIGNATURE_ALGORITHMS, key_algorithm, signature_algorithm};
+use crate::security::tls::unsupported::{self, Unsupported};
 
 /// Certificates between the peer's and that of the truststore. What costs time here is the signatures.
 const INTERMEDIATES_MAX: usize = 6;
@@ -36,15 +38,21 @@ pub(super) fn judge(
         if named.iter().any(|anchor| limits_no_names(anchor) && is_signed_by(&link, anchor)) {
             return Ok(());
         }
-        let unknown = named.is_empty().then(|| CertificateError::UnknownIssuer.into());
+        let unknown = match named.first() {
+            Some(anchor) => unsupported::signature(&link, anchor),
+            None => Some(CertificateError::UnknownIssuer.into()),
+        };
         let issues = |above: &X509Certificate<'_>| above.subject().as_raw() == issuer;
         let mut above = intermediates.iter().take(INTERMEDIATES_MAX);
         let above = above.find_map(|der| parse(der.as_ref()).filter(issues)).ok_or(unknown)?;
         // One that limits names is webpki's business.
         let may_sign = is_authority(&above) && limits_no_names(&above);
         let is_deep_enough = path_length(&above).is_none_or(|length| below <= length as usize);
-        if !may_sign || !is_deep_enough || !is_signed_by(&link, &above) {
+        if !may_sign || !is_deep_enough {
             return Err(None);
+        }
+        if !is_signed_by(&link, &above) {
+            return Err(unsupported::signature(&link, &above));
         }
         link = above;
     }
@@ -99,7 +107,29 @@ fn path_length(certificate: &X509Certificate<'_>) -> Option<u32> {
 fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     // What it says outside of what is signed must be what it says inside.
     certificate.signature_algorithm == certificate.signature
-        && certificate.verify_signature(Some(issuer.public_key())).is_ok()
+        && (certificate.verify_signature(Some(issuer.public_key())).is_ok()
+            || is_signed_with_webpki_algorithm(certificate, issuer))
+}
+
+/// Verifies the signature with the algorithms that webpki uses. Unlike those of x509-parser, they include P-521
+/// and ECDSA with SHA-512.
+fn is_signed_with_webpki_algorithm(
+    certificate: &X509Certificate<'_>,
+    issuer: &X509Certificate<'_>,
+) -> bool {
+    let key = issuer.public_key();
+    let (Some(key_id), Some(signature_id)) = (key_algorithm(key), signature_algorithm(certificate))
+    else {
+        return false;
+    };
+    let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value);
+    SIGNATURE_ALGORITHMS.all.iter().any(|algorithm| {
+        algorithm.public_key_alg_id().as_ref() == key_id
+            && algorithm.signature_alg_id().as_ref() == signature_id
+            && algorithm
+                .verify_signature(&key.subject_public_key.data, message, &signature.data)
+                .is_ok()
+    })
 }
 
 fn limits_no_names(authority: &X509Certificate<'_>) -> bool {
@@ -108,19 +138,26 @@ fn limits_no_names(authority: &X509Certificate<'_>) -> bool {
 
 /// Refuses what is critical and not looked at here.
 fn only_known(certificate: &X509Certificate<'_>) -> Result<(), Option<Error>> {
-    let is_known = |extension: &ParsedExtension<'_>| {
-        matches!(
-            extension,
+    for extension in certificate.extensions().iter().filter(|extension| extension.critical) {
+        match extension.parsed_extension() {
             ParsedExtension::BasicConstraints(_)
-                | ParsedExtension::KeyUsage(_)
-                | ParsedExtension::ExtendedKeyUsage(_)
-                | ParsedExtension::SubjectAlternativeName(_)
-        )
-    };
-    let mut extensions = certificate.extensions().iter();
-    if extensions.all(|one| !one.critical || is_known(one.parsed_extension())) {
-        Ok(())
-    } else {
-        Err(None)
+            | ParsedExtension::KeyUsage(_)
+            | ParsedExtension::ExtendedKeyUsage(_)
+            | ParsedExtension::SubjectAlternativeName(_) => {}
+            ParsedExtension::CertificatePolicies(policies) => check_critical_policies(policies)?,
+            _ => return Err(None),
+        }
     }
+    Ok(())
+}
+
+/// Accepts critical certificate policies that have no qualifiers, as Java does.
+///
+/// The broker requires no particular policy, so every policy is acceptable (RFC 5280, section 6.1). It does not
+/// interpret qualifiers, so it must reject them in a critical extension (section 4.2.1.4).
+fn check_critical_policies(policies: &[PolicyInformation<'_>]) -> Result<(), Option<Error>> {
+    if policies.iter().any(|policy| policy.policy_qualifiers.is_some()) {
+        return Err(Some(Unsupported::PolicyQualifiers.into()));
+    }
+    Ok(())
 }
