@@ -35,6 +35,7 @@ impl Node {
         let address = format!("127.0.0.1:{}", free_port());
         let node = Self { directory, data, address, properties: Vec::new(), runner: Vec::new() };
         node.with("group.initial.rebalance.delay.ms", "0")
+            .with("group.streams.initial.rebalance.delay.ms", "0")
     }
 
     /// Sets one `server.properties` key.

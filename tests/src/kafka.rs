@@ -227,7 +227,8 @@ fn write_files(directory: &TempDir, port: u16, properties: &[(&str, &str)]) -> P
          controller.listener.names=CONTROLLER\nlog.dirs={}/data\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
-         share.coordinator.state.topic.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n",
+         share.coordinator.state.topic.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n\
+         group.streams.initial.rebalance.delay.ms=0\n",
         directory.path().display()
     );
     for (key, value) in properties {

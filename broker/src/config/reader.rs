@@ -298,6 +298,10 @@ impl<'a> Reader<'a> {
             max_size: self.size("group.streams.max.size"),
             standby_replicas: self.int("group.streams.num.standby.replicas"),
             standby_replicas_max: self.int("group.streams.max.standby.replicas"),
+            initial_rebalance_delay_ms: self.int("group.streams.initial.rebalance.delay.ms"),
+            rack_aware_tags: self
+                .list("group.streams.rack.aware.assignment.tags")
+                .unwrap_or_default(),
         }
     }
 

@@ -307,7 +307,9 @@ impl Machine {
                 let reason = "it has not given up its partitions within the rebalance timeout.";
                 self.expire_member(now, out, &group, &member, reason);
             }
-            TimerKey::Assignment { group } => self.assign(now, out, &group),
+            TimerKey::Assignment { group } | TimerKey::InitialRebalance { group } => {
+                self.assign(now, out, &group);
+            }
             TimerKey::Refresh => self.refresh(now, out),
             TimerKey::Cleanup => self.clean_up(now, out),
         }
@@ -320,6 +322,7 @@ impl Machine {
 
     fn forget_group(&mut self, group_id: &StrBytes) {
         self.timers.cancel(&TimerKey::Assignment { group: group_id.clone() });
+        self.timers.cancel(&TimerKey::InitialRebalance { group: group_id.clone() });
         match self.groups.remove(group_id) {
             Some(Group::Classic(group)) => self.forget_classic(&group),
             Some(Group::Consumer(group)) => self.forget_members(&group.id, group.members.keys()),

@@ -2,6 +2,8 @@
 
 pub(super) mod streams;
 
+use std::sync::Arc;
+
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use protocol_codec::StrBytes;
 
@@ -54,8 +56,13 @@ pub(super) fn assignment_interval_ms<P: Protocol>(ctx: &Context<'_>, group_id: &
 
 /// What is set for this very group.
 fn own(ctx: &Context<'_>, group_id: &StrBytes, name: &str) -> Option<i32> {
+    own_text(ctx, group_id, name)?.parse().ok()
+}
+
+/// Returns the unparsed value of a config that is set on this group.
+fn own_text(ctx: &Context<'_>, group_id: &StrBytes, name: &str) -> Option<Arc<str>> {
     let resource = ConfigResource::new(ConfigResourceType::Group, &**group_id);
-    ctx.image.configs.value(&resource, name)?.parse().ok()
+    ctx.image.configs.value(&resource, name).cloned()
 }
 
 pub(super) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {

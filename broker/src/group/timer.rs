@@ -19,6 +19,8 @@ pub(super) enum TimerKey {
     Revocation { group: StrBytes, member: StrBytes },
     /// A group of a newer protocol may have its next assignment.
     Assignment { group: StrBytes },
+    /// The initial rebalance delay of a streams group ends.
+    InitialRebalance { group: StrBytes },
     /// What groups of the newer protocols rest on may have changed.
     Refresh,
     /// Offsets and empty groups are looked through for what has expired.
@@ -32,7 +34,10 @@ impl TimerKey {
             TimerKey::Session { group, .. } => {
                 groups.get(group).is_some_and(|group| group.classic().is_none())
             }
-            TimerKey::Revocation { .. } | TimerKey::Assignment { .. } | TimerKey::Refresh => true,
+            TimerKey::Revocation { .. }
+            | TimerKey::Assignment { .. }
+            | TimerKey::InitialRebalance { .. }
+            | TimerKey::Refresh => true,
             TimerKey::Join { .. } | TimerKey::Sync { .. } | TimerKey::Cleanup => false,
         }
     }

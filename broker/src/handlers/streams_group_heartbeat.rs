@@ -14,12 +14,15 @@ use super::group_heartbeat::{admit, admit_topics, client};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::group::event::StreamsAnswer;
-use crate::group::streams::assigning::MISSING_INTERNAL_TOPICS;
+use crate::group::streams::assigning::{MISSING_CLIENT_TAGS, MISSING_INTERNAL_TOPICS};
 use crate::handlers::create_topics as creation;
 use crate::handlers::produce::is_internal;
 
 /// From this version on a lag has 64 bits, in another field.
 const VERSION_LONG_LAG: i16 = 1;
+
+/// The first version with the status MISSING_CLIENT_TAGS. Older clients fail on a status that they do not know.
+const VERSION_CLIENT_TAGS: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     if let Err(error) = admit(broker, context, STREAMS_VERSION, &request.group_id) {
@@ -40,6 +43,11 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let StreamsAnswer { mut response, missing } = answer;
     if !missing.is_empty() {
         create(broker, context, &missing, &mut response).await;
+    }
+    if context.api_version < VERSION_CLIENT_TAGS
+        && let Some(status) = &mut response.status
+    {
+        status.retain(|status| status.status_code != MISSING_CLIENT_TAGS);
     }
     if context.api_version >= VERSION_LONG_LAG {
         response.acceptable_recovery_lag_legacy = 0;

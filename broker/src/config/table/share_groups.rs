@@ -77,8 +77,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.streams.heartbeat.interval.ms").default("5000").min(1).acted(
         "How often members of streams groups send a heartbeat, at most. As long as it is 5000, those of small groups \
          do so every second."),
-    int("group.streams.initial.rebalance.delay.ms").default("3000").min(0).known(
-        "How long the first rebalance of an empty streams group waits for more members."),
+    int("group.streams.initial.rebalance.delay.ms").default("3000").min(0).acted(
+        "How long an empty streams group waits for more members before its first assignment."),
     int("group.streams.max.assignment.interval.ms").default("15000").min(0).acted(
         "Largest assignment interval that a streams group may be configured with."),
     int("group.streams.max.heartbeat.interval.ms").default("15000").min(1).acted(
@@ -103,8 +103,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Standby replicas of each task of a streams group."),
     int("group.streams.num.warmup.replicas").default("2").min(0).internal().known(
         "Tasks of a streams group that may warm up at the same time."),
-    list("group.streams.rack.aware.assignment.tags").default("").known(
-        "Client tags by which standby tasks of a streams group are spread."),
+    list("group.streams.rack.aware.assignment.tags").default("").acted(
+        "Client tags that every member of a streams group should set. A member that lacks one \
+         gets the status MISSING_CLIENT_TAGS. As in Kafka 4.4, the sticky assignor does not \
+         place tasks by these tags."),
     int("group.streams.session.timeout.ms").default("45000").min(1).acted(
         "A member of a streams group that is not heard of for this long is removed."),
     int("group.streams.task.offset.interval.ms").default("60000").min(1).internal().known(

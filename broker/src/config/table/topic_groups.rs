@@ -70,8 +70,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.streams.heartbeat.interval.ms"]).acted(
         "How often members send a heartbeat."),
     int("streams.initial.rebalance.delay.ms").default("3000").min(0)
-        .falls_back_to(&["group.streams.initial.rebalance.delay.ms"]).known(
-        "How long the first rebalance of the empty group waits for more members."),
+        .falls_back_to(&["group.streams.initial.rebalance.delay.ms"]).acted(
+        "How long an empty streams group waits for more members before its first assignment."),
     int("streams.num.standby.replicas").default("0").min(0)
         .falls_back_to(&["group.streams.num.standby.replicas"]).acted(
         "Standby replicas of each task."),
@@ -79,8 +79,10 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.streams.num.warmup.replicas"]).internal().known(
         "Tasks that may warm up at the same time."),
     list("streams.rack.aware.assignment.tags").default("")
-        .falls_back_to(&["group.streams.rack.aware.assignment.tags"]).known(
-        "Client tags by which standby tasks are spread."),
+        .falls_back_to(&["group.streams.rack.aware.assignment.tags"]).acted(
+        "Client tags that every member of a streams group should set. A member that lacks one \
+         gets the status MISSING_CLIENT_TAGS. As in Kafka 4.4, the sticky assignor does not \
+         place tasks by these tags."),
     int("streams.session.timeout.ms").default("45000").min(1)
         .falls_back_to(&["group.streams.session.timeout.ms"]).acted(
         "A member that is not heard of for this long is removed."),

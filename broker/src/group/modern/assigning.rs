@@ -35,7 +35,7 @@ pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>
             let record = P::assignment_record(&group.id, group.epochs.group, ctx.now.wall_ms);
             return group.write(ctx, record);
         }
-        None if is_too_soon(ctx, group) => return,
+        None if P::is_assignment_delayed(ctx, group) || is_too_soon(ctx, group) => return,
         None => P::question(ctx, group),
     };
     let epoch = group.epochs.group;

@@ -115,6 +115,10 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     fn question_before(_: &mut Context<'_>, _: &mut ModernGroup<Self>) -> Option<Question> {
         None
     }
+    /// Returns whether the assignor must not run yet. A timer ends the delay.
+    fn is_assignment_delayed(_: &Context<'_>, _: &ModernGroup<Self>) -> bool {
+        false
+    }
     /// What the assignor is asked.
     fn question(ctx: &Context<'_>, group: &ModernGroup<Self>) -> Question;
     /// `None`: it could not be worked on.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 
-use super::{AssignmentInterval, own, paced};
+use super::{AssignmentInterval, own, own_text, paced};
+use crate::config::value::split_list;
 use crate::group::context::Context;
 use crate::group::modern::progress::Step;
 use crate::group::streams::group::{Member, StreamsGroup};
@@ -14,11 +15,14 @@ pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 pub(in crate::group) const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
 const HEARTBEAT_INTERVAL: &str = "streams.heartbeat.interval.ms";
+const INITIAL_REBALANCE_DELAY: &str = "streams.initial.rebalance.delay.ms";
+const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
 const SESSION_TIMEOUT: &str = "streams.session.timeout.ms";
 const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
 
 /// As Kafka names it among the settings for which it has made an assignment.
 const ASSIGNED_STANDBY_REPLICAS: &str = "num.standby.replicas";
+const ASSIGNED_RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
 /// The broker's settings, `group.streams.*`; `Default` is Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +37,9 @@ pub struct StreamsConfig {
     pub max_size: usize,
     pub standby_replicas: i32,
     pub standby_replicas_max: i32,
+    pub initial_rebalance_delay_ms: i32,
+    /// The keys of the client tags that every member is expected to send.
+    pub rack_aware_tags: Vec<String>,
 }
 
 impl Default for StreamsConfig {
@@ -48,6 +55,8 @@ impl Default for StreamsConfig {
             max_size: i32::MAX as usize,
             standby_replicas: 0,
             standby_replicas_max: 2,
+            initial_rebalance_delay_ms: 3_000,
+            rack_aware_tags: Vec::new(),
         }
     }
 }
@@ -85,11 +94,28 @@ pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes)
     usize::try_from(replicas).unwrap_or(0)
 }
 
+/// Returns how long the first assignment of an empty group is delayed.
+pub(in crate::group) fn initial_rebalance_delay_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+    own(ctx, group_id, INITIAL_REBALANCE_DELAY)
+        .unwrap_or(ctx.config.streams.initial_rebalance_delay_ms)
+}
+
+/// Returns the keys of the client tags that every member of the group is expected to send.
+pub(in crate::group) fn rack_aware_tags(ctx: &Context<'_>, group_id: &StrBytes) -> Vec<String> {
+    own_text(ctx, group_id, RACK_AWARE_TAGS)
+        .map_or_else(|| ctx.config.streams.rack_aware_tags.clone(), |tags| split_list(&tags))
+}
+
 /// What the assignment of a group rests on.
 pub(in crate::group) fn for_assignor(
     ctx: &Context<'_>,
     group_id: &StrBytes,
 ) -> BTreeMap<StrBytes, StrBytes> {
     let replicas = standby_replicas(ctx, group_id).to_string();
-    BTreeMap::from([(ASSIGNED_STANDBY_REPLICAS.into(), replicas.into())])
+    let mut configs = BTreeMap::from([(ASSIGNED_STANDBY_REPLICAS.into(), replicas.into())]);
+    let tags = rack_aware_tags(ctx, group_id);
+    if !tags.is_empty() {
+        configs.insert(ASSIGNED_RACK_AWARE_TAGS.into(), tags.join(",").into());
+    }
+    configs
 }

@@ -7,7 +7,7 @@ use super::assignor::{self, Role};
 use super::endpoints;
 use super::group::{StreamsGroup, Waiting};
 use super::heartbeat::refusal;
-use super::member::TaskKey;
+use super::member::{Said, TaskKey};
 use super::record;
 use super::topology::Problem;
 use crate::coordinator::Token;
@@ -18,6 +18,7 @@ use crate::group::modern::progress::Held;
 use crate::group::modern::refusal::Refusal;
 use crate::group::order::Question;
 use crate::group::settings::streams as settings;
+use crate::group::timer::TimerKey;
 use crate::metrics::groups::GroupEvent;
 
 /// The numbers of a heartbeat's status.
@@ -26,6 +27,20 @@ const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 pub(crate) const MISSING_INTERNAL_TOPICS: i8 = 3;
 const SHUTDOWN_APPLICATION: i8 = 4;
+const ASSIGNMENT_DELAYED: i8 = 5;
+pub(crate) const MISSING_CLIENT_TAGS: i8 = 6;
+
+/// Delays the first assignment of an empty group, so that members that start together are assigned together.
+pub(super) fn start_initial_delay(ctx: &mut Context<'_>, group: &StreamsGroup) {
+    let delay_ms = settings::initial_rebalance_delay_ms(ctx, &group.id);
+    if delay_ms > 0 && !is_in_initial_delay(ctx, group) {
+        ctx.set_timer(TimerKey::InitialRebalance { group: group.id.clone() }, delay_ms);
+    }
+}
+
+pub(super) fn is_in_initial_delay(ctx: &Context<'_>, group: &StreamsGroup) -> bool {
+    ctx.timers.is_set(&TimerKey::InitialRebalance { group: group.id.clone() })
+}
 
 /// Raises the group's epoch if `is_other`, or if something has changed on which the assignment rests.
 pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, is_other: bool) {
@@ -86,7 +101,7 @@ pub(super) fn answer(
         acceptable_recovery_lag_legacy: recovery_lag,
         acceptable_recovery_lag: recovery_lag.into(),
         task_offset_interval_ms: settings::TASK_OFFSET_INTERVAL_MS,
-        status: Some(status(group, member.said.topology_epoch)),
+        status: Some(status(ctx, group, &member.said)),
         active_tasks: tasks(Role::Active),
         standby_tasks: tasks(Role::Standby),
         warmup_tasks: tasks(Role::Warmup),
@@ -111,7 +126,8 @@ fn tasks(assigned: &Held<TaskKey>, role: Role) -> Vec<TaskIds> {
 }
 
 /// What keeps the group, or this member, from running.
-fn status(group: &StreamsGroup, topology_epoch: i32) -> Vec<Status> {
+fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &Said) -> Vec<Status> {
+    let topology_epoch = member.topology_epoch;
     let mut status = Vec::new();
     let mut say = |status_code, detail: String| {
         status.push(Status { status_code, status_detail: StrBytes::from(detail) });
@@ -122,6 +138,9 @@ fn status(group: &StreamsGroup, topology_epoch: i32) -> Vec<Status> {
             "The member's topology epoch {topology_epoch} is behind the group's topology epoch {current}."
         );
         say(STALE_TOPOLOGY, message);
+    }
+    if let Some(cause) = delay_cause(ctx, group) {
+        say(ASSIGNMENT_DELAYED, format!("Assignment delayed due to the configured {cause}."));
     }
     match &group.live.own.configured {
         Some(Ok(configured)) if !configured.missing.is_empty() => {
@@ -144,7 +163,26 @@ fn status(group: &StreamsGroup, topology_epoch: i32) -> Vec<Status> {
         );
         say(SHUTDOWN_APPLICATION, message);
     }
+    let mut missing_tags = settings::rack_aware_tags(ctx, &group.id);
+    missing_tags.retain(|tag| !member.tags.contains_key(tag.as_str()));
+    if !missing_tags.is_empty() {
+        let message = format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing_tags.join(", ")
+        );
+        say(MISSING_CLIENT_TAGS, message);
+    }
     status
+}
+
+/// Returns the setting that delays the group's next assignment, if any.
+fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> {
+    if is_in_initial_delay(ctx, group) {
+        return Some("initial rebalance delay");
+    }
+    let is_waiting = ctx.timers.is_set(&TimerKey::Assignment { group: group.id.clone() });
+    (is_waiting && group.epochs.lacks_assignment()).then_some("assignment interval")
 }
 
 /// Answers a heartbeat with an error.

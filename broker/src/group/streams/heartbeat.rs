@@ -9,7 +9,7 @@ use protocol_codec::messages::streams_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::assigning::raise_epoch;
+use super::assigning::{raise_epoch, start_initial_delay};
 use super::assignor::{Role, Tasks};
 use super::group::{Asks, Streams, StreamsGroup, Waiting};
 use super::member::Said;
@@ -95,6 +95,9 @@ pub(crate) fn heartbeat(
         return Err(Refusal::invalid("The member or its topology does not fit into a record."));
     }
 
+    if group.members.is_empty() {
+        start_initial_delay(ctx, group);
+    }
     if let Speaker::Instead(old_id) = &speaker {
         replace(ctx, group, old_id, &member_id);
     }

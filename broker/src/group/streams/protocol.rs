@@ -107,6 +107,10 @@ impl Protocol for Streams {
         assigning::raise_epoch(ctx, group, true);
     }
 
+    fn is_assignment_delayed(ctx: &Context<'_>, group: &StreamsGroup) -> bool {
+        assigning::is_in_initial_delay(ctx, group)
+    }
+
     fn question(ctx: &Context<'_>, group: &StreamsGroup) -> Question {
         assigning::question(ctx, group)
     }

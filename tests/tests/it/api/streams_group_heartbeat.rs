@@ -2,10 +2,11 @@
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{
-    CopartitionGroup, Request, Response, Subtopology, TaskIds, TopicInfo, Topology,
+    CopartitionGroup, KeyValue, Request, Response, Subtopology, TaskIds, TopicInfo, Topology,
 };
 use tests::barnabas::Node;
 use tests::client::Client;
+use tests::configs;
 use tests::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
 use tests::topics::create_topic;
 
@@ -149,10 +150,7 @@ fn joined_topics_that_do_not_fit_are_named() {
         let topology = Some(Topology { epoch: 0, subtopologies: vec![part] });
         let request = Request { topology, ..joining("streams-join", "m", "streams-two") };
         let response = session.client.call(1, &request);
-        let status = response.status.into_iter().flatten();
-        // Kafka delays the first assignment, and says that too.
-        let status: Vec<_> = status.filter(|status| status.status_code < 5).collect();
-        session.note("status", &status);
+        session.note("status", &response.status);
     });
 }
 
@@ -173,4 +171,42 @@ fn a_static_member_has_its_tasks_again_after_its_application_was_shut_down() {
     assert_eq!(back.status, Some(Vec::new()));
     assert_eq!((back.member_epoch, back.active_tasks), (before.member_epoch, before.active_tasks));
     broker.stop();
+}
+
+#[test]
+fn the_status_reports_the_initial_delay_and_missing_client_tags() {
+    const GROUP: &str = "streams-delayed";
+    wire(|session| {
+        session.wait_for_coordinator(GROUP);
+        let _ = known_topic(session, GROUP, 1);
+        let settings = [
+            ("streams.initial.rebalance.delay.ms", "1000000"),
+            ("streams.rack.aware.assignment.tags", "zone,rack,region"),
+        ];
+        configs::set(&mut session.client, (configs::GROUP, GROUP), &settings);
+        let part = Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec![GROUP.into()],
+            ..Subtopology::default()
+        };
+        let join = Request {
+            topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
+            client_tags: Some(vec![KeyValue { key: "rack".into(), value: "a".into() }]),
+            ..joining(GROUP, "m", GROUP)
+        };
+        let leave = Request { member_epoch: -1, topology: None, ..join.clone() };
+        // Kafka applies a group config shortly after it has acknowledged the change.
+        let configured = eventually(|| {
+            let status = session.client.call(1, &join).status.unwrap_or_default();
+            assert_eq!(session.client.call(1, &leave).error_code, 0);
+            let codes: Vec<i8> = status.iter().map(|status| status.status_code).collect();
+            (codes.contains(&5) && codes.contains(&6)).then_some(())
+        });
+        configured.expect("the statuses ASSIGNMENT_DELAYED and MISSING_CLIENT_TAGS");
+        for version in 0..=1 {
+            let response = session.client.call(version, &join);
+            session.note(&format!("version {version}"), &(response.status, response.active_tasks));
+            assert_eq!(session.client.call(version, &leave).error_code, 0);
+        }
+    });
 }

@@ -36,6 +36,12 @@ const SHOWN: &[(&str, &str, &str)] = &[
       group.streams.num.standby.replicas group.streams.session.timeout.ms streams.heartbeat.interval.ms \
       streams.num.standby.replicas streams.session.timeout.ms",
      "broker/src/group/machine/tests/streams.rs", "streams_groups_keep_to_their_settings"),
+    ("group.streams.initial.rebalance.delay.ms streams.initial.rebalance.delay.ms",
+     "broker/src/group/machine/tests/streams.rs",
+     "members_that_join_during_the_initial_delay_share_the_first_assignment"),
+    ("group.streams.rack.aware.assignment.tags streams.rack.aware.assignment.tags",
+     "broker/src/group/machine/tests/streams.rs",
+     "members_are_told_which_configured_tags_they_lack"),
     ("max.connections max.connections.per.ip max.connections.per.ip.overrides",
      "tests/tests/it/effects.rs", "limits_of_connections_change_while_the_broker_runs"),
     ("allow.everyone.if.no.acl.found authorizer.class.name",

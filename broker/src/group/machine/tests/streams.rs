@@ -159,6 +159,22 @@ impl World {
         self.check();
     }
 
+    fn set_group_config(&mut self, name: &str, value: &str) {
+        let resource = ConfigResource::new(ConfigResourceType::Group, "g");
+        let record =
+            MetadataRecord::Config { resource, name: name.into(), value: Some(value.into()) };
+        let image = controller::apply(&self.image, LogPosition::default(), &[record]).unwrap();
+        self.image = Arc::new(image);
+        self.machine.learn(self.now(), &self.image);
+        self.pass(0);
+    }
+
+    /// Sends a heartbeat and returns the status messages of the response.
+    fn status(&mut self, who: usize) -> String {
+        let status = self.beat(who, None, true).status.into_iter().flatten();
+        status.map(|status| status.status_detail.to_string()).collect()
+    }
+
     fn crash(&mut self, who: usize) {
         let connection = self.members[who].connection + 1;
         self.members[who] = Member { connection, ..Member::default() };
@@ -269,6 +285,7 @@ impl World {
 fn streams_groups_keep_to_their_settings() {
     let config = configured(
         "group.streams.heartbeat.interval.ms=7000\n\
+         group.streams.initial.rebalance.delay.ms=0\n\
          group.streams.max.heartbeat.interval.ms=9000\n\
          group.streams.max.session.timeout.ms=50000\n\
          group.streams.max.size=3\n\
@@ -344,6 +361,7 @@ fn the_threads_of_an_application_are_reached_together() {
     let reached = |world: &mut World| -> Vec<(u16, usize)> {
         for _ in 0..8 {
             (0..3).for_each(|who| drop(world.beat(who, None, true)));
+            world.pass(3_000);
         }
         let endpoints = world.beat(0, None, true).partitions_by_user_endpoint.unwrap();
         let read = endpoints.iter().map(|one| {
@@ -359,6 +377,53 @@ fn the_threads_of_an_application_are_reached_together() {
     // It comes back under its name, and cannot be reached any more.
     world.crash(2);
     assert_eq!(reached(&mut world).iter().map(|one| one.0).collect::<Vec<_>>(), [7_000]);
+}
+
+#[test]
+fn members_that_join_during_the_initial_delay_share_the_first_assignment() {
+    const DELAYED: &str = "Assignment delayed due to the configured initial rebalance delay.";
+    let config = configured("group.streams.initial.rebalance.delay.ms=7000");
+    let mut world = World::new(Arc::new(config), 2);
+    for delay_ms in [7_000, 9_000] {
+        assert_eq!(world.status(0), DELAYED);
+        world.pass(delay_ms - 1);
+        assert_eq!(world.status(1), DELAYED);
+        assert!(world.members.iter().all(|member| member.has.is_empty()));
+        world.pass(1);
+        assert_eq!([world.status(0), world.status(1)], ["", ""]);
+        world.assert_converged();
+
+        // The delay applies again once the group is empty.
+        world.step(&Step::Leave(0));
+        world.step(&Step::Leave(1));
+        world.set_group_config("streams.initial.rebalance.delay.ms", "9000");
+    }
+}
+
+#[test]
+fn members_are_told_that_the_assignment_interval_delays_them() {
+    let config = configured(
+        "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.assignment.interval.ms=5000",
+    );
+    let mut world = World::new(Arc::new(config), 2);
+    assert_eq!(world.status(0), "");
+    assert_eq!(world.status(1), "Assignment delayed due to the configured assignment interval.");
+    world.pass(5_000);
+    assert_eq!(world.status(1), "");
+}
+
+#[test]
+fn members_are_told_which_configured_tags_they_lack() {
+    let config = configured(
+        "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.rack.aware.assignment.tags=zone,rack",
+    );
+    let mut world = World::new(Arc::new(config), 1);
+    assert!(world.status(0).contains("assignment: [zone, rack]."));
+    world.set_group_config("streams.rack.aware.assignment.tags", "region");
+    assert!(world.status(0).contains("assignment: [region]."));
+    world.set_group_config("streams.rack.aware.assignment.tags", "");
+    assert_eq!(world.status(0), "");
+    world.assert_converged();
 }
 
 fn step() -> impl Strategy<Value = Step> {
