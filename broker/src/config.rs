@@ -13,6 +13,7 @@ mod check;
 pub mod describe;
 pub mod env;
 pub mod error;
+mod group_protocols;
 pub mod hint;
 mod jaas;
 mod judge;
@@ -41,6 +42,7 @@ use std::sync::Arc;
 
 pub use authorizer::{Exceptions, listed_principals};
 pub use error::ConfigError;
+pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
 pub use judge::{Judgement, judge};
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
@@ -81,6 +83,7 @@ pub struct BrokerConfig {
     /// The settings of the logs of a topic that sets nothing; see [`BrokerConfig::log_config`].
     pub log: storage::LogConfig,
     pub groups: GroupConfig,
+    pub group_protocols: GroupProtocols,
     pub offsets: OffsetsConfig,
     pub producers: ProducerConfig,
     pub transactions: TransactionsConfig,
@@ -450,6 +453,7 @@ impl BrokerConfig {
             topics: read.topics(warnings),
             log: log_config::defaults(&layers),
             groups: read.groups(warnings),
+            group_protocols: GroupProtocols::read(&read)?,
             offsets: read.offsets(warnings),
             producers: read.producers(),
             transactions: read.transactions(warnings),

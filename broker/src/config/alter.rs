@@ -4,6 +4,7 @@ mod broker;
 
 use std::collections::BTreeMap;
 
+use super::group_protocols::STREAMS_ASSIGNOR;
 use super::settings::broker_key;
 use super::table::{self, Kind, Scope};
 use super::value::{self, Value};
@@ -80,8 +81,13 @@ impl BrokerConfig {
             let value = value.map_err(|invalid| InvalidConfig(invalid.sentence))?;
             match &value {
                 Value::Number(number) => self.within_group_range(name, *number)?,
-                Value::Text(assignor) if *name == "streams.assignor.name" => {
-                    self.knows_streams_assignor(name, assignor)?;
+                Value::Text(assignor)
+                    if *name == "streams.assignor.name" && assignor != STREAMS_ASSIGNOR =>
+                {
+                    return Err(InvalidConfig(format!(
+                        "{name} '{assignor}' is not a registered task assignor. Registered assignors are: \
+                         [{STREAMS_ASSIGNOR}]."
+                    )));
                 }
                 Value::Text(topic)
                     if *name == "errors.deadletterqueue.topic.name" && topic.starts_with("__") =>
@@ -102,19 +108,6 @@ impl BrokerConfig {
             self.session_outlasts_heartbeat(protocol, configs)?;
         }
         Ok(())
-    }
-
-    fn knows_streams_assignor(&self, name: &str, assignor: &str) -> Result<(), AlterError> {
-        let Ok(Some(Value::List(assignors))) = self.layers.value("group.streams.assignors") else {
-            return Ok(());
-        };
-        if assignors.iter().any(|known| known == assignor) {
-            return Ok(());
-        }
-        let known = assignors.join(", ");
-        Err(InvalidConfig(format!(
-            "{name} '{assignor}' is not a registered task assignor. Registered assignors are: [{known}]."
-        )))
     }
 
     /// What the broker lets groups set, from and to, where it has bounds.

@@ -5,6 +5,7 @@
 //! first test that loads a configuration.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use controller::config_rules::LeaderBalance;
@@ -96,12 +97,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn list(&self, name: &str) -> Option<Vec<String>> {
+    pub(super) fn list(&self, name: &str) -> Option<Vec<String>> {
         match self.values.get(name) {
             Some(Value::List(list)) => Some(list.clone()),
             None => None,
             other => mistake(name, other),
         }
+    }
+
+    /// Returns the error that rejects the configured value of `name`.
+    pub(super) fn refused(&self, name: &str, why: impl Display) -> ConfigError {
+        ConfigError::refused(name, self.layers.given(name), why)
     }
 
     pub(super) fn network(&self) -> NetworkConfig {

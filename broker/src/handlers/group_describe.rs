@@ -42,6 +42,11 @@ pub(super) async fn describe<D: Described, A: Future<Output = Vec<D>>>(
     groups
 }
 
+/// Returns UNSUPPORTED_VERSION for each group. Admin clients then fall back to DescribeGroups.
+pub(super) fn unsupported<D: Described>(group_ids: Vec<StrBytes>) -> Vec<D> {
+    group_ids.into_iter().map(|id| D::refused(id, ErrorCode::UnsupportedVersion)).collect()
+}
+
 /// Kafka's way: who may not see a topic of a group does not see the group's members. `message` says so.
 pub(super) fn hide_topics<D: Described>(
     broker: &Broker,

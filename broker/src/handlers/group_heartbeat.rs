@@ -1,11 +1,23 @@
 //! What the heartbeats of the newer group protocols have in common: who may send one.
 
+use controller::image::features::{GROUP_VERSION, STREAMS_VERSION};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::group::event::Client;
 use crate::security::{Operation, Resource};
+
+/// Returns whether both its feature level and `group.coordinator.rebalance.protocols` enable a protocol.
+pub(super) fn is_enabled(broker: &Broker, feature: &str) -> bool {
+    let protocols = broker.config().group_protocols;
+    let is_configured = match feature {
+        GROUP_VERSION => protocols.consumer,
+        STREAMS_VERSION => protocols.streams,
+        _ => true,
+    };
+    is_configured && broker.image().features.level(feature) > 0
+}
 
 /// Whether the protocol is there, by its feature, and who asks may be in the group.
 pub(super) fn admit(
@@ -16,7 +28,7 @@ pub(super) fn admit(
 ) -> Result<(), ErrorCode> {
     let group = Resource::Group(group_id);
     match () {
-        () if broker.image().features.level(feature) == 0 => Err(ErrorCode::UnsupportedVersion),
+        () if !is_enabled(broker, feature) => Err(ErrorCode::UnsupportedVersion),
         () if !broker.allows(context, Operation::Read, group) => Err(group.denied()),
         () => Ok(()),
     }

@@ -2,10 +2,12 @@
 
 use std::collections::HashSet;
 
+use controller::image::features::STREAMS_VERSION;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_describe::{DescribedGroup, Request, Response};
 
-use super::group_describe::{describe, hide_topics};
+use super::group_describe::{describe, hide_topics, unsupported};
+use super::group_heartbeat::is_enabled;
 use crate::broker::Broker;
 use crate::context::RequestContext;
 
@@ -15,6 +17,9 @@ const HIDDEN: &str =
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let Request { group_ids, include_authorized_operations, .. } = request;
+    if !is_enabled(broker, STREAMS_VERSION) {
+        return Response { groups: unsupported(group_ids), ..Default::default() };
+    }
     let ask = async |ids| {
         let mut groups = broker.groups().describe_streams_groups(ids).await;
         hide_topics(broker, context, &mut groups, topics, HIDDEN);

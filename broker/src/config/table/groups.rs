@@ -42,8 +42,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.coordinator.cached.buffer.max.bytes").default("1048588").min(524_288)
         .cluster_wide().known("Largest write buffer the group coordinator keeps for later use."),
     list("group.coordinator.rebalance.protocols").default("classic,consumer,streams")
-        .one_of(&["consumer", "classic", "share", "streams"]).known(
-        "Group protocols that are served."),
+        .one_of(&["consumer", "classic", "share", "streams"]).acted(
+        "The enabled group protocols. Requests of a disabled one fail with UNSUPPORTED_VERSION. \
+         classic is required, and share groups depend only on the feature share.version."),
     int("group.coordinator.threads").default("4").min(1).known("Threads of the group coordinator."),
     int("group.initial.rebalance.delay.ms").default("3000").acted(
         "How long the first rebalance of an empty group waits for more members."),

@@ -14,8 +14,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("group.share.assignor.offload.enable").default("true").cluster_wide()
         .internal().known(
         "Whether assignments of share groups are computed on a thread of their own."),
-    list("group.share.assignors").default("simple").valid(Valid::NonEmptyList).known(
-        "Assignors of share groups."),
+    list("group.share.assignors").default("simple").valid(Valid::NonEmptyList).acted(
+        "The assignor of share groups. Only simple is built in; any other value prevents \
+         startup."),
     int("group.share.delivery.count.limit").default("5").range(2, 10).acted(
         "How often a record of a share group is delivered before it is given up."),
     string("group.share.dlq.manager.class.name")
@@ -72,8 +73,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("group.streams.assignor.offload.enable").default("true").cluster_wide()
         .internal().known(
         "Whether assignments of streams groups are computed on a thread of their own."),
-    list("group.streams.assignors").default("sticky").valid(Valid::NonEmptyList).known(
-        "Assignors of streams groups."),
+    list("group.streams.assignors").default("sticky").valid(Valid::NonEmptyList).acted(
+        "The assignors of streams groups. Only sticky is built in; any other value prevents \
+         startup."),
     int("group.streams.heartbeat.interval.ms").default("5000").min(1).acted(
         "How often members of streams groups send a heartbeat, at most. As long as it is 5000, those of small groups \
          do so every second."),

@@ -61,8 +61,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
     int("streams.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.streams.assignment.interval.ms"]).acted(
         "Shortest time between two assignments of the group."),
-    string("streams.assignor.name").falls_back_to(&["group.streams.assignors"]).known(
-        "The assignor of the group."),
+    string("streams.assignor.name").falls_back_to(&["group.streams.assignors"]).acted(
+        "The assignor of the streams group. Only sticky is accepted."),
     boolean("streams.assignor.offload.enable").default("true")
         .falls_back_to(&["group.streams.assignor.offload.enable"]).internal().known(
         "Whether assignments are computed on a thread of their own."),

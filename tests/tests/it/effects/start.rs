@@ -3,7 +3,10 @@
 use super::{TOPIC, batch, fetched_bytes, join, produce, write};
 use bytes::{Bytes, BytesMut};
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{describe_groups, fetch, find_coordinator};
+use protocol_codec::messages::{
+    consumer_group_describe, consumer_group_heartbeat, describe_groups, fetch, find_coordinator,
+    streams_group_describe, streams_group_heartbeat,
+};
 use protocol_codec::records::{BatchBuilder, Compression, crc32c};
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -138,6 +141,31 @@ fn answers_wait_for_the_journal_only_where_they_promise_durability() {
             assert_eq!(answer.error_code, 0);
         }
         assert_eq!(node.data().join("barnabas-journal").exists(), is_there, "{promise}");
+        broker.stop();
+    }
+}
+
+#[test]
+fn disabled_group_protocols_are_unsupported() {
+    for (protocols, expected) in [
+        ("classic,streams", [true, true, false, false]),
+        ("classic,consumer", [false, false, true, true]),
+    ] {
+        let node = Node::new().with("group.coordinator.rebalance.protocols", protocols);
+        let broker = node.start();
+        let mut client = Client::connect(&broker.bootstrap());
+        let consumer =
+            consumer_group_describe::Request { group_ids: vec!["g".into()], ..Default::default() };
+        let streams =
+            streams_group_describe::Request { group_ids: vec!["g".into()], ..Default::default() };
+        let codes = [
+            client.call(1, &consumer_group_heartbeat::Request::default()).error_code,
+            client.call(1, &consumer).groups[0].error_code,
+            client.call(1, &streams_group_heartbeat::Request::default()).error_code,
+            client.call(1, &streams).groups[0].error_code,
+        ];
+        let unsupported = codes.map(|code| code == ErrorCode::UnsupportedVersion.code());
+        assert_eq!(unsupported, expected, "{protocols}: {codes:?}");
         broker.stop();
     }
 }
