@@ -33,7 +33,7 @@ use protocol_codec::messages::{Message, Request};
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::config::{Listeners, SaslConfig, SaslIdentity};
+use crate::config::{ConnectTimeout, Listeners, PeerConfig, SaslConfig, SaslIdentity};
 use crate::net::budget::MemoryBudget;
 use crate::net::buffers::BufferPool;
 use crate::security::tls::{ClientTls, NodeTls};
@@ -59,6 +59,10 @@ pub struct ClientConfig {
     pub client_id: Arc<str>,
     /// A connection on which a request waits for its answer for this long is given up.
     pub request_timeout: Duration,
+    /// Limits the TCP connect and the [`Handshake`]. TLS and SASL have their own timeouts.
+    pub connect_timeout: ConnectTimeout,
+    /// The socket's receive buffer. `None` lets the kernel tune it.
+    pub receive_buffer_bytes: Option<u32>,
     /// A peer to which no connection could be made for this long counts as lost.
     pub lost_after: Duration,
     /// For how long a peer may refuse the first connection because it is about to start.
@@ -351,11 +355,21 @@ impl fmt::Display for Address {
     }
 }
 
+impl ClientConfig {
+    /// Returns the settings of a connection to another node of this cluster.
+    pub fn for_peer(peers: &PeerConfig, security: Security) -> Self {
+        let PeerConfig { request_timeout, connect_timeout, .. } = *peers;
+        Self { request_timeout, connect_timeout, security, ..Self::default() }
+    }
+}
+
 impl Default for ClientConfig {
     fn default() -> Self {
         Self {
             client_id: "barnabas".into(),
             request_timeout: Duration::from_secs(30),
+            connect_timeout: ConnectTimeout::default(),
+            receive_buffer_bytes: None,
             lost_after: LOST_AFTER,
             start_time: LOST_AFTER,
             metadata_age_max: Duration::from_secs(60),

@@ -23,6 +23,7 @@ mod live;
 mod load;
 mod log_config;
 mod oauth;
+mod peers;
 pub mod properties;
 mod providers;
 mod quorum;
@@ -50,6 +51,7 @@ pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
 pub use log_config::is_dropped_topic_key;
 pub use oauth::{ClaimRules, KeySource, OauthConfig, Pace, truststore};
+pub use peers::{ConnectTimeout, PeerConfig};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener, SaslMechanism};
 
 use crate::quorum::peers::ListedNode;
@@ -89,6 +91,7 @@ pub struct BrokerConfig {
     pub transactions: TransactionsConfig,
     pub share: ShareConfig,
     pub controller: ControllerConfig,
+    pub peers: PeerConfig,
     pub durability: Durability,
     pub validate_compressed: ValidateCompressed,
     pub observe: ObserveConfig,
@@ -460,6 +463,7 @@ impl BrokerConfig {
             share: read.share(warnings),
             controller: read.controller(&storage, quorum)?,
             storage,
+            peers: PeerConfig::read(&read),
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),
             observe: read.observe(),

@@ -50,9 +50,8 @@ pub(crate) fn link(broker: &Broker, id: i32) -> Option<Client> {
     let mut links = broker.links().0.lock();
     if links.get(&id).is_none_or(|client| *client.address() != address) {
         let client_id = format!("broker-{}-coordinators", broker.node_id()).into();
-        let security = broker.to_brokers().clone();
-        let config = ClientConfig { client_id, security, ..ClientConfig::default() };
-        links.insert(id, Client::connect(address, config));
+        let config = ClientConfig::for_peer(&broker.config().peers, broker.to_brokers().clone());
+        links.insert(id, Client::connect(address, ClientConfig { client_id, ..config }));
     }
     links.get(&id).cloned()
 }

@@ -62,6 +62,8 @@ pub struct ControllerConfig {
     pub first_credentials: Vec<ScramCredential>,
     /// `broker.session.timeout.ms`: a broker that is silent for longer is hidden from clients.
     pub session_timeout_ms: i64,
+    /// A voter starts an election after one to two times this long without a leader.
+    pub election_timeout_ms: i64,
     /// A snapshot is taken when this many bytes of entries came after the last one.
     pub snapshot_bytes: u64,
 }
@@ -74,6 +76,9 @@ impl ControllerConfig {
     /// Kafka's default.
     pub const SESSION_TIMEOUT_MS_DEFAULT: i64 = 9000;
 
+    /// The default of [`ControllerConfig::election_timeout_ms`].
+    pub const ELECTION_TIMEOUT_MS_DEFAULT: i64 = 1000;
+
     /// A node that is its own quorum.
     pub fn sole_voter(node_id: i32, cluster_id: impl Into<Arc<str>>) -> Self {
         let me = Voter { node_id, directory_id: Uuid::ZERO };
@@ -85,6 +90,7 @@ impl ControllerConfig {
             cluster_id: Some(cluster_id.into()),
             first_credentials: Vec::new(),
             session_timeout_ms: Self::SESSION_TIMEOUT_MS_DEFAULT,
+            election_timeout_ms: Self::ELECTION_TIMEOUT_MS_DEFAULT,
             snapshot_bytes: Self::SNAPSHOT_BYTES_DEFAULT,
         }
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -14,10 +14,6 @@ use super::connection::{Connection, End};
 use super::{Address, Call, ClientConfig, ClientError, Link};
 use crate::net::tls::TlsStream;
 use crate::net::transport::Transport;
-
-/// An attempt to reach the peer may take this long: the name may mean another address by then. Proving who
-/// is who has its own time, as the peer may have many to do it with.
-const ATTEMPT_TIME: Duration = Duration::from_secs(2);
 
 /// The pause after the first failed attempt; it doubles with each further one ...
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -102,7 +98,8 @@ async fn connect(
     };
     let mut is_lost = false;
     let mut why: Arc<str> = "no answer yet".into();
-    let attempt = attempt_after(pause, address, config);
+    let mut limit = config.connect_timeout.initial;
+    let attempt = attempt_after(pause, limit, address, config);
     tokio::pin!(attempt);
     loop {
         tokio::select! {
@@ -127,7 +124,8 @@ async fn connect(
                         link.send_replace(Link::Lost(why.clone()));
                     }
                     pause = next_pause(pause, failure.pause_max(began.elapsed()));
-                    attempt.set(attempt_after(pause, address, config));
+                    limit = limit.saturating_mul(2).min(config.connect_timeout.max);
+                    attempt.set(attempt_after(pause, limit, address, config));
                 }
             },
             () = sleep_until(lost_at), if !is_lost => {
@@ -162,11 +160,12 @@ impl Failure {
 
 async fn attempt_after(
     pause: Duration,
+    limit: Duration,
     address: &Address,
     config: &ClientConfig,
 ) -> Result<Connection, Failure> {
     sleep(pause).await;
-    let socket = in_time(reach(address)).await?;
+    let socket = in_time(limit, reach(address, config)).await?;
     let prepare = |socket: &TcpStream| -> io::Result<()> {
         socket.set_nodelay(true)?;
         socket2::SockRef::from(socket).set_keepalive(true)
@@ -175,31 +174,49 @@ async fn attempt_after(
     let transport = secure(socket, address, config).await.map_err(Failure::NotLetIn)?;
     let mut connection = Connection::new(transport, config);
     connection.log_in().await.map_err(Failure::NotLetIn)?;
-    in_time(shake_hands(&mut connection, config)).await?;
+    in_time(limit, shake_hands(&mut connection, config)).await?;
     Ok(connection)
 }
 
-async fn in_time<T>(attempt: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    match timeout(ATTEMPT_TIME, attempt).await {
+async fn in_time<T>(
+    limit: Duration,
+    attempt: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    match timeout(limit, attempt).await {
         Ok(attempted) => attempted,
-        Err(_) => Err(Failure::Other(format!("no answer within {} s", ATTEMPT_TIME.as_secs()))),
+        Err(_) => Err(Failure::Other(format!("no response within {} ms", limit.as_millis()))),
     }
 }
 
-async fn reach(address: &Address) -> Result<TcpStream, Failure> {
+async fn reach(address: &Address, config: &ClientConfig) -> Result<TcpStream, Failure> {
     let resolved =
         lookup_host((&*address.host, address.port)).await.map_err(Failure::Unresolved)?;
-    reach_one_of(resolved).await
+    reach_one_of(resolved, config.receive_buffer_bytes).await
+}
+
+/// Sets the receive buffer before connecting, because TCP negotiates the window scale in its handshake.
+async fn open_socket(
+    address: SocketAddr,
+    receive_buffer_bytes: Option<u32>,
+) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(bytes) = receive_buffer_bytes {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    socket.connect(address).await
 }
 
 /// Connects to the first that answers. Each is asked when the one before has failed, or is silent.
-async fn reach_one_of(addresses: impl Iterator<Item = SocketAddr>) -> Result<TcpStream, Failure> {
+async fn reach_one_of(
+    addresses: impl Iterator<Item = SocketAddr>,
+    receive_buffer_bytes: Option<u32>,
+) -> Result<TcpStream, Failure> {
     let mut addresses = addresses.peekable();
     let mut attempts = JoinSet::new();
     let mut failure = Failure::Other("the name has no address".to_owned());
     loop {
         if let Some(address) = addresses.next() {
-            attempts.spawn(TcpStream::connect(address));
+            attempts.spawn(open_socket(address, receive_buffer_bytes));
         }
         let attempted = tokio::select! {
             attempted = attempts.join_next() => attempted,
@@ -244,19 +261,52 @@ async fn shake_hands(connection: &mut Connection, config: &ClientConfig) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::{Client, Security};
+    use crate::config::PeerConfig;
 
-    #[tokio::test]
-    async fn a_silent_address_does_not_hide_the_next_one() {
+    /// Returns an address that ignores connection attempts for as long as the returned sockets are open.
+    async fn silent_address() -> (SocketAddr, (socket2::Socket, TcpStream)) {
         let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let silent = silent.unwrap();
         silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         silent.listen(0).unwrap();
         let first = silent.local_addr().unwrap().as_socket().unwrap();
         // There is room for one that nobody accepts; who comes then is not answered.
-        let _only = TcpStream::connect(first).await.unwrap();
+        let only = TcpStream::connect(first).await.unwrap();
+        (first, (silent, only))
+    }
+
+    #[tokio::test]
+    async fn the_connect_timeout_doubles_up_to_the_configured_maximum() {
+        let peers = PeerConfig::with(&[
+            "socket.connection.setup.timeout.ms=20",
+            "socket.connection.setup.timeout.max.ms=70",
+        ]);
+        assert_eq!(peers.connect_timeout.initial, Duration::from_millis(20));
+        let (silent, _sockets) = silent_address().await;
+        let config = ClientConfig::for_peer(&peers, Security::default());
+        let client = Client::connect(Address::new("127.0.0.1", silent.port()), config);
+        let (mut link, expected) = (client.link(), Link::Lost("no response within 70 ms".into()));
+        let lost = timeout(Duration::from_secs(60), link.wait_for(|link| *link == expected)).await;
+        assert!(lost.is_ok_and(|lost| lost.is_ok()));
+    }
+
+    #[tokio::test]
+    async fn the_socket_gets_the_configured_receive_buffer() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        let config = ClientConfig { receive_buffer_bytes: Some(30_000), ..ClientConfig::default() };
+        let socket = reach(&address, &config).await.unwrap();
+        // Linux doubles the value.
+        assert_eq!(socket2::SockRef::from(&socket).recv_buffer_size().unwrap(), 60_000);
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_does_not_hide_the_next_one() {
+        let (first, _sockets) = silent_address().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let second = listener.local_addr().unwrap();
-        let reached = reach_one_of([first, second].into_iter()).await.unwrap();
+        let reached = reach_one_of([first, second].into_iter(), None).await.unwrap();
         assert_eq!(reached.peer_addr().unwrap(), second);
     }
 

@@ -94,11 +94,14 @@ async fn a_name_without_an_address_is_tried_for_ever() {
 #[tokio::test]
 async fn a_peer_that_does_not_answer_loses_its_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let request_timeout = Duration::from_millis(20);
-    let config = ClientConfig { request_timeout, ..ClientConfig::default() };
+    let peers = PeerConfig::with(&["request.timeout.ms=20"]);
+    let config = ClientConfig::for_peer(&peers, Security::default());
     let client = Client::connect(address(listener.local_addr().unwrap()), config);
     let failed = client.call(0, &api_versions::Request::default()).await;
-    assert!(matches!(failed, Err(ClientError::Disconnected { .. })), "{failed:?}");
+    assert!(
+        matches!(&failed, Err(ClientError::Disconnected { why, .. }) if why.ends_with(" 20 ms")),
+        "{failed:?}"
+    );
 }
 
 /// What it still holds would otherwise reach the peer when the network is whole again, after what was sent

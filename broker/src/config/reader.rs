@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use controller::config_rules::LeaderBalance;
 use storage::CleanerConfig;
@@ -67,6 +68,21 @@ impl<'a> Reader<'a> {
         u64::try_from(self.number(name)).unwrap_or(0)
     }
 
+    /// Returns a duration in milliseconds. A negative value counts as 0.
+    pub(super) fn millis(&self, name: &str) -> Duration {
+        Duration::from_millis(self.unsigned(name))
+    }
+
+    /// Returns a number only if it is set explicitly, for keys whose default differs from Kafka's.
+    pub(super) fn explicit(&self, name: &str) -> Option<i64> {
+        self.layers.given(name).map(|_| self.number(name))
+    }
+
+    /// Returns a duration in milliseconds only if it is set explicitly.
+    pub(super) fn explicit_millis(&self, name: &str) -> Option<Duration> {
+        self.layers.given(name).map(|_| self.millis(name))
+    }
+
     fn size(&self, name: &str) -> usize {
         usize::try_from(self.number(name)).unwrap_or(0)
     }
@@ -75,7 +91,7 @@ impl<'a> Reader<'a> {
         i32::try_from(self.number(name)).unwrap_or(i32::MAX)
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(super) fn flag(&self, name: &str) -> bool {
         match self.values.get(name) {
             Some(Value::Boolean(flag)) => *flag,
             other => mistake(name, other),

@@ -94,10 +94,9 @@ impl Probe {
     fn connect(broker: &Broker, address: Address) -> Self {
         let config = ClientConfig {
             client_id: format!("broker-{}-probe", broker.node_id()).into(),
-            security: broker.to_brokers().clone(),
             request_timeout: PROBE_TIMEOUT,
             lost_after: PROBE_TIMEOUT,
-            ..ClientConfig::default()
+            ..ClientConfig::for_peer(&broker.config().peers, broker.to_brokers().clone())
         };
         Self { client: Client::connect(address, config), request: None }
     }

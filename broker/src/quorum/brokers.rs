@@ -14,7 +14,7 @@ use protocol_codec::wire::EncodeError;
 use tokio::task::JoinHandle;
 
 use crate::client::{self, Address, Client, ClientConfig, Handshake, Link, Security};
-use crate::config::SecurityProtocol;
+use crate::config::{PeerConfig, SecurityProtocol};
 
 /// The first version of ApiVersions that says whom it is for (KIP-1242).
 const NAMES_NODE_SINCE: i16 = 5;
@@ -29,14 +29,14 @@ pub struct ToBrokers {
 }
 
 /// Watches over all of them until the controller stops.
-pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers) {
+pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers, peers: PeerConfig) {
     if to_brokers.protocol.has_sasl() && to_brokers.security.sasl.load().is_none() {
         let listener = to_brokers.listener;
         tracing::info!(%listener, "This controller has no login for the brokers' listener: that a broker has ended it hears by its session alone");
         return;
     }
     let mut watched: BTreeMap<i32, Watched> = BTreeMap::new();
-    let shared = ClientConfig { security: to_brokers.security.clone(), ..ClientConfig::default() };
+    let shared = ClientConfig::for_peer(&peers, to_brokers.security.clone());
     let mut seen = 0;
     while controller.applied(seen + 1).await.is_ok() {
         let image = controller.image();

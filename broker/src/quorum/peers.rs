@@ -19,9 +19,7 @@ use tokio::runtime::Handle;
 use super::Identity;
 use super::greeting::{self, Hello, UNKNOWN_NODE};
 use crate::client::{Address, Client, ClientConfig, ClientError, Link, Security};
-
-/// A node that does not answer raft's messages for this long gets a new connection.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::config::PeerConfig;
 
 /// One node of the quorum as the configuration lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +40,8 @@ pub struct QuorumPeers {
     /// Those that it does not list, by node id, from when there is something to say to them.
     met: Mutex<BTreeMap<i32, Arc<Peer>>>,
     shared: ClientConfig,
+    /// A node that does not respond to raft's messages for this long gets a new connection.
+    message_timeout: Duration,
     runtime: Handle,
     /// Who is told when a node is gone, once it runs.
     controller: OnceLock<ControllerHandle>,
@@ -57,18 +57,26 @@ struct Peer {
 impl QuorumPeers {
     /// Connects to each listed node but this one, as controllers' listeners want it. Must run within the
     /// runtime.
-    pub fn connect(identity: &Arc<Identity>, listed: &[ListedNode], security: Security) -> Self {
+    pub fn connect(
+        identity: &Arc<Identity>,
+        listed: &[ListedNode],
+        config: &PeerConfig,
+        security: Security,
+    ) -> Self {
         let me = identity.me().node_id;
-        let shared = ClientConfig { security, ..ClientConfig::default() };
+        let request_timeout = config.controller_request_timeout;
+        let shared = ClientConfig { request_timeout, ..ClientConfig::for_peer(config, security) };
+        let message_timeout = config.quorum_request_timeout;
         let others = listed.iter().filter(|node| node.node_id != Some(me));
         let own = listed.iter().any(|node| node.node_id == Some(me)).then_some(me);
-        let connect = |node| Arc::new(Peer::connect(identity, node, &shared));
+        let connect = |node| Arc::new(Peer::connect(identity, node, &shared, message_timeout));
         Self {
             identity: identity.clone(),
             own,
             peers: others.map(connect).collect(),
             met: Mutex::default(),
             shared,
+            message_timeout,
             runtime: Handle::current(),
             controller: OnceLock::new(),
         }
@@ -143,7 +151,8 @@ impl QuorumPeers {
         // Controllers ask from threads of their own.
         let _runtime = self.runtime.enter();
         let node = ListedNode { node_id: Some(node_id), address };
-        let peer = Arc::new(Peer::connect(&self.identity, &node, &self.shared));
+        let peer =
+            Arc::new(Peer::connect(&self.identity, &node, &self.shared, self.message_timeout));
         self.watch_peer(&peer);
         met.insert(node_id, peer.clone());
         Some(peer)
@@ -155,11 +164,16 @@ impl QuorumPeers {
 }
 
 impl Peer {
-    fn connect(identity: &Arc<Identity>, node: &ListedNode, shared: &ClientConfig) -> Self {
+    fn connect(
+        identity: &Arc<Identity>,
+        node: &ListedNode,
+        shared: &ClientConfig,
+        message_timeout: Duration,
+    ) -> Self {
         let node_id = Arc::new(AtomicI32::new(node.node_id.unwrap_or(UNKNOWN_NODE)));
         let hello = Hello { identity: identity.clone(), node_id: node_id.clone() };
         let commands = ClientConfig { handshake: Some(Arc::new(hello)), ..shared.clone() };
-        let messages = ClientConfig { request_timeout: MESSAGE_TIMEOUT, ..commands.clone() };
+        let messages = ClientConfig { request_timeout: message_timeout, ..commands.clone() };
         Self {
             node_id,
             messages: Client::connect(node.address.clone(), messages),
@@ -242,8 +256,11 @@ fn unanswered(error: &ClientError) -> ForwardError {
 
 #[cfg(test)]
 mod tests {
+    use bytes::BytesMut;
     use controller::Voter;
     use protocol_codec::Uuid;
+    use protocol_codec::frame::encode_response;
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 
@@ -253,12 +270,52 @@ mod tests {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let me = Voter { node_id: 1, directory_id: Uuid::ONE };
         let lost = ListedNode { node_id: Some(2), address: Address::new("127.0.0.1", port) };
-        let peers =
-            QuorumPeers::connect(&Arc::new(Identity::new(me, None)), &[lost], Security::default());
+        let peers = QuorumPeers::connect(
+            &Arc::new(Identity::new(me, None)),
+            &[lost],
+            &PeerConfig::with(&[]),
+            Security::default(),
+        );
         let mut link = peers.peers[0].messages.link();
         link.wait_for(|link| matches!(link, Link::Lost(_))).await.unwrap();
         for _ in 0..20 {
             assert_eq!(peers.forward(2, Bytes::new()).await, Err(ForwardError::NotSent));
+        }
+    }
+
+    /// Starts a peer that completes the handshake of each connection and never responds again.
+    async fn unresponsive_peer() -> Address {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        let identity = Identity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
+        let response =
+            quorum_hello::Response { greeting: greeting::own(&identity), ..Default::default() };
+        let frame = encode_response::<quorum_hello::Request>(BytesMut::new(), 0, 0, &response);
+        let frame = frame.unwrap().buf;
+        tokio::spawn(async move {
+            let mut streams = Vec::new();
+            while let Ok((mut stream, _)) = listener.accept().await {
+                stream.write_all(&frame).await.unwrap();
+                streams.push(stream);
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn commands_and_raft_messages_time_out_as_configured() {
+        let config = PeerConfig::with(&[
+            "controller.socket.timeout.ms=20",
+            "controller.quorum.request.timeout.ms=1001",
+        ]);
+        let identity = Arc::new(Identity::new(Voter { node_id: 1, directory_id: Uuid::ONE }, None));
+        let listed = ListedNode { node_id: Some(2), address: unresponsive_peer().await };
+        let peers = QuorumPeers::connect(&identity, &[listed], &config, Security::default());
+        let peer = &peers.peers[0];
+        for (client, expected) in [(&peer.commands, " 20 ms"), (&peer.messages, " 1001 ms")] {
+            client.link().wait_for(|link| *link == Link::Connected).await.unwrap();
+            let error = client.call(0, &quorum_hello::Request::default()).await.unwrap_err();
+            assert!(error.to_string().ends_with(expected), "{error}");
         }
     }
 }

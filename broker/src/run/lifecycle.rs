@@ -106,9 +106,9 @@ impl Drop for Lifecycle {
 
 impl Membership {
     /// Registers for the first time since the start. A node that took this one's id is given the time
-    /// to be found dead.
-    pub(super) async fn register_first(&self) -> Result<(), StartError> {
-        let deadline = Instant::now() + REGISTRATION_TIMEOUT;
+    /// to be found dead: `limit`, or by default [`REGISTRATION_TIMEOUT`].
+    pub(super) async fn register_first(&self, limit: Option<Duration>) -> Result<(), StartError> {
+        let deadline = Instant::now() + limit.unwrap_or(REGISTRATION_TIMEOUT);
         let mut has_said = false;
         loop {
             let refusal = match self.register(self.registration.clone()).await? {

@@ -4,6 +4,7 @@
 //! wait for it for ever.
 
 pub(super) mod background;
+mod joining;
 mod listeners;
 mod logs;
 mod quorum;
@@ -23,6 +24,7 @@ use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use self::joining::RegistrationDeadline;
 use self::listeners::Sockets;
 use self::quorum::Quorum;
 use super::follow::Follower;
@@ -70,6 +72,12 @@ pub enum StartError {
     Controller(#[from] controller::StartError),
     #[error("the metadata refuses this broker: {0}")]
     Refused(ApiError),
+    #[error(
+        "this broker could not register with the controller within initial.broker.registration.timeout.ms={}; \
+         check that a majority of the controllers is reachable and that no other node has this node.id",
+        .0.as_millis()
+    )]
+    RegistrationTimeout(Duration),
     #[error(transparent)]
     Command(#[from] ControllerError),
     #[error("cannot start a thread: {0}")]
@@ -123,7 +131,8 @@ pub(super) async fn start(
     let locked = logs::lock_dirs(&config, &*fs)?;
     let mut sockets = Sockets::bind(&config, &tls, &authenticator, &metrics.logins)?;
     let (answering, authorizer) = (sockets.answering(), &guards.authorizer);
-    let found = Quorum::find(&config, &locked, answering, &to_peers, authorizer, &*fs).await?;
+    let found = Quorum::find(&config, &locked, answering, &to_peers, authorizer, &*fs);
+    let found = RegistrationDeadline::start(&config).limit(found).await?;
     let cluster_id = found.as_ref().and_then(|quorum| quorum.identity.cluster_id());
     let data_dirs = logs::format_dirs(locked, cluster_id.map(|id| &**id), &*fs)?;
     let quorum = found.unwrap_or_else(|| Quorum::alone(&data_dirs));
@@ -207,10 +216,15 @@ impl Node {
     /// Waits until this node knows what the cluster knows, registers its broker and serves clients.
     /// A node whose join is given up is stopped like any other.
     pub(super) async fn join(&mut self, started: Instant) -> Result<(), StartError> {
-        self.alive(self.wait_for_quorum()).await?;
+        // The timeout starts again here, so that log recovery does not count against it.
+        let deadline = RegistrationDeadline::start(&self.broker.config());
+        self.alive(deadline.limit(self.wait_for_quorum())).await?;
+        if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
+            tokio::spawn(joining::join_voters(self.broker.controller().clone()));
+        }
         self.advise();
         if self.broker.config().roles.is_broker() {
-            self.begin_to_serve().await?;
+            self.begin_to_serve(deadline).await?;
         } else {
             background::follow_settings(&self.broker, &self.logs);
         }
@@ -234,7 +248,7 @@ impl Node {
     }
 
     /// Registers the broker and lets clients in.
-    async fn begin_to_serve(&mut self) -> Result<(), StartError> {
+    async fn begin_to_serve(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
         logs::report_strays(logs, broker);
         // Only now the settings of topics are known, by which logs are cleaned and deleted.
@@ -247,7 +261,8 @@ impl Node {
         let membership = self.membership()?;
         disk_monitor::start(broker, membership.beat_now.clone()).map_err(StartError::Thread)?;
         // This may wait for an active controller, or for another node to be found dead.
-        self.alive(membership.register_first()).await?;
+        let limit = broker.config().peers.registration_timeout;
+        self.alive(deadline.limit(membership.register_first(limit))).await?;
         logs::mark_running(&self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers send clients here as soon as this one is unfenced: those wait a moment.

@@ -12,6 +12,11 @@ use crate::sessions::{Expired, Sessions};
 /// The length of a tick.
 pub(super) const TICK_MS: i64 = 100;
 
+/// Converts milliseconds to whole ticks.
+pub(super) fn ticks(ms: i64) -> usize {
+    usize::try_from(ms / TICK_MS).unwrap_or(0)
+}
+
 impl Node {
     /// Whether time matters: there are others who may fall silent, or somebody waits for them.
     pub fn needs_ticks(&self) -> bool {

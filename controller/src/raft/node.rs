@@ -20,6 +20,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
 
 use super::contacts::Contacts;
+use super::liveness::ticks;
 use super::members::Wishes;
 use super::message;
 pub use super::node_error::NodeError;
@@ -131,7 +132,7 @@ impl Node {
         let (image, snapshot_bytes) = start::start_image(&mut *store, &config)?;
         let raft_config = raft::Config {
             id: config.me.raft_id(),
-            election_tick: ELECTION_TICKS,
+            election_tick: ticks(config.election_timeout_ms).max(ELECTION_TICKS_MIN),
             heartbeat_tick: HEARTBEAT_TICKS,
             applied: image.last_applied.index,
             max_size_per_msg: MESSAGE_BYTES_MAX,
@@ -575,8 +576,8 @@ const ENTRY_OVERHEAD: u64 = 128;
 /// second needs a century for so many.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
-/// An election timeout is one to two times this.
-const ELECTION_TICKS: usize = 10;
+/// A follower must be able to miss one heartbeat without starting an election.
+const ELECTION_TICKS_MIN: usize = 2 * HEARTBEAT_TICKS + 1;
 const HEARTBEAT_TICKS: usize = 2;
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 const MESSAGES_IN_FLIGHT_MAX: usize = 64;

@@ -24,30 +24,37 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How often the controller logs a summary of slow events."),
     int("controller.quorum.append.linger.ms").default("25").min(0).known(
         "How long a quorum leader collects records before it writes them."),
-    boolean("controller.quorum.auto.join.enable").default("false").known(
-        "Whether a controller adds itself to the voters."),
+    boolean("controller.quorum.auto.join.enable").default("false").acted(
+        "Whether a controller that is not a voter adds itself to the voters when it starts."),
     list("controller.quorum.bootstrap.servers").default("").acted(
         "Where to find the metadata quorum, as host:port, if its voters are not listed."),
     int("controller.quorum.election.backoff.max.ms").default("1000").min(0).known(
         "Longest wait before another election after one without a winner."),
-    int("controller.quorum.election.timeout.ms").default("1000").min(0).known(
-        "How long a voter waits for a majority before it starts a new election."),
+    int("controller.quorum.election.timeout.ms").default("1000").min(0).acted(
+        "How long a candidate waits for a majority before it starts another election. Raft has \
+         one timeout for followers and candidates, so the longer of this and \
+         controller.quorum.fetch.timeout.ms applies to both."),
     int("controller.quorum.fetch.max.bytes").default("1048576").min(1).known(
         "Most bytes of metadata records in one fetch of a voter."),
     int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").min(1).known(
         "Most bytes of a metadata snapshot in one fetch."),
-    int("controller.quorum.fetch.timeout.ms").default("2000").min(0).known(
-        "A voter that has not reached the leader for this long becomes a candidate."),
-    int("controller.quorum.request.timeout.ms").default("2000").min(0).known(
-        "How long a voter waits for the answer to a request."),
+    int("controller.quorum.fetch.timeout.ms").default("2000").min(0).acted(
+        "A voter starts an election after one to two times this long without a message from the \
+         leader, or at once if the leader refuses connections. The timeout is 1000 unless this \
+         key is set, and at least 500."),
+    int("controller.quorum.request.timeout.ms").default("2000").min(0).acted(
+        "How long a node waits for the response to a raft message or a metadata fetch before it \
+         reconnects. The timeout is at least 1000, and at least an explicit \
+         controller.quorum.fetch.timeout.ms."),
     int("controller.quorum.retry.backoff.ms").default("20").min(0).known(
         "Wait before a failed request between voters is sent again."),
     list("controller.quorum.voters").default("").acted(
         "The voters of the metadata quorum, as id@host:port. One node is its own only voter."),
-    int("controller.socket.timeout.ms").default("30000").known(
-        "Socket timeout of a broker's requests to the controller."),
-    int("initial.broker.registration.timeout.ms").default("60000").known(
-        "How long a starting broker tries to register with the controller."),
+    int("controller.socket.timeout.ms").default("30000").acted(
+        "How long a node waits for a response from the active controller before it reconnects."),
+    int("initial.broker.registration.timeout.ms").default("60000").acted(
+        "A starting broker exits if it cannot register with the controller within this time. \
+         Unless this key is set, it waits for a controller indefinitely."),
     long("internal.metadata.delete.delay.millis").default("60000").internal().known(
         "How long old metadata segments stay on disk after they were given up."),
     int("internal.metadata.log.segment.bytes").internal().known(

@@ -50,12 +50,15 @@ pub(super) const KEYS: &[ConfigKey] = &[
          to the memory there is."),
     int("queued.max.requests").default("500").min(1).known(
         "Most requests that wait in Kafka's request queue."),
-    int("request.timeout.ms").default("30000").known(
-        "How long a broker waits for the answer to a request of its own."),
-    long("socket.connection.setup.timeout.max.ms").default("30000").known(
-        "Longest wait for a connection to another broker to be set up."),
-    long("socket.connection.setup.timeout.ms").default("10000").known(
-        "First wait for a connection to another broker to be set up."),
+    int("request.timeout.ms").default("30000").acted(
+        "How long a coordinator or a partition leader waits for the response of another broker \
+         before it reconnects."),
+    long("socket.connection.setup.timeout.max.ms").default("30000").acted(
+        "The timeout for connecting to another node doubles after each failed attempt, up to \
+         this value."),
+    long("socket.connection.setup.timeout.ms").default("10000").acted(
+        "The timeout of the first attempt to connect to another node. It is 2000 and does not \
+         grow unless this key or socket.connection.setup.timeout.max.ms is set."),
     int("socket.listen.backlog.size").default("50").min(1).acted(
         "Connections that may wait to be accepted."),
     int("socket.receive.buffer.bytes").default("102400").acted(

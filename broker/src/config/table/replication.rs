@@ -45,8 +45,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
          Unless this key is set, a follower that cannot reach its leader leaves them after about 5 s."),
     string("replica.selector.class").acted(
         "What chooses the replica a consumer reads from: the leader, or one in the consumer's rack."),
-    int("replica.socket.receive.buffer.bytes").default("65536").known(
-        "Receive buffer of a follower's connection."),
+    int("replica.socket.receive.buffer.bytes").default("65536").acted(
+        "The receive buffer of the connections that replicate from leaders. The kernel tunes \
+         the buffer if this key is not set or is -1."),
     int("replica.socket.timeout.ms").default("30000").acted(
         "How long a leader may be late with the answer to a follower's fetch."),
     boolean("unclean.leader.election.enable").default("false").cluster_wide().acted(

@@ -19,8 +19,8 @@ use super::session::Session;
 use super::{Inbox, Key, RETRY, Source, key};
 use crate::blocking;
 use crate::broker::Broker;
-use crate::client::{Address, Client, ClientConfig};
-use crate::config::ReplicationConfig;
+use crate::client::{Address, Client, ClientConfig, Security};
+use crate::config::{BrokerConfig, ReplicationConfig};
 use crate::replication::Partition;
 use crate::watchdog::{self, Task};
 
@@ -151,8 +151,7 @@ impl Link {
         let endpoint = image.brokers.get(self.source.leader)?.endpoint(&listener)?;
         let address = Address { host: endpoint.host.clone(), port: endpoint.port };
         if self.client.as_ref().is_none_or(|client| *client.address() != address) {
-            let config = client_config(&self.broker.config().replication, self.broker.node_id());
-            let config = ClientConfig { security: self.broker.to_brokers().clone(), ..config };
+            let config = client_config(&self.broker.config(), self.broker.to_brokers().clone());
             self.client = Some(Client::connect(address, config));
             self.session.begin_anew(self.followed.keys().copied());
         }
@@ -348,13 +347,15 @@ impl Cuts {
     }
 }
 
-fn client_config(config: &ReplicationConfig, node_id: i32) -> ClientConfig {
+fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
+    let (config, node_id) = (&broker.replication, broker.node_id);
     let wait_ms = u64::try_from(config.replica_fetch_wait_max_ms).unwrap_or(0);
     let request_timeout_ms = wait_ms.saturating_add(config.replica_socket_timeout_ms);
     ClientConfig {
         client_id: format!("broker-{node_id}-fetcher").into(),
         request_timeout: Duration::from_millis(request_timeout_ms),
-        ..ClientConfig::default()
+        receive_buffer_bytes: broker.peers.replica_receive_buffer_bytes,
+        ..ClientConfig::for_peer(&broker.peers, security)
     }
 }
 
@@ -377,7 +378,7 @@ mod tests {
     use protocol_codec::messages::fetch::FetchTopic;
 
     use super::*;
-    use crate::config::{BrokerConfig, Sources};
+    use crate::config::Sources;
 
     #[test]
     fn leaders_are_asked_as_configured() {
@@ -387,16 +388,19 @@ mod tests {
             "replica.fetch.response.max.bytes=13",
             "replica.fetch.max.bytes=14",
             "replica.socket.timeout.ms=15",
+            "replica.socket.receive.buffer.bytes=16",
         ];
         let overrides = overrides.map(str::to_owned).to_vec();
         let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+        let client = client_config(&loaded.config, Security::default());
         let config = loaded.config.replication;
         let topic = FetchTopic { partitions: vec![Default::default()], ..Default::default() };
         let mut request = Request { topics: vec![topic], ..Request::default() };
         limit(&mut request, &config);
         assert_eq!((request.max_wait_ms, request.min_bytes, request.max_bytes), (11, 12, 13));
         assert_eq!(request.topics[0].partitions[0].partition_max_bytes, 14);
-        assert_eq!(client_config(&config, 1).request_timeout, Duration::from_millis(11 + 15));
+        assert_eq!(client.request_timeout, Duration::from_millis(11 + 15));
+        assert_eq!(client.receive_buffer_bytes, Some(16));
     }
 
     #[test]

@@ -255,7 +255,7 @@ impl World {
         process.spawn(self.clone().tick(process.clone()));
 
         let membership = process.membership();
-        membership.register_first().await.unwrap();
+        membership.register_first(None).await.unwrap();
         let own = process.clone();
         process.spawn(async move {
             let (reporter, node) = (own.replicas.log_reporter(), own.node as i32);

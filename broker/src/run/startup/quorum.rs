@@ -79,7 +79,12 @@ impl Quorum {
             identity.set_membership(known);
         }
         // Only now: the others are to hear at once of which cluster this node is.
-        let peers = Arc::new(QuorumPeers::connect(&identity, listed, to_peers.controllers.clone()));
+        let peers = Arc::new(QuorumPeers::connect(
+            &identity,
+            listed,
+            &config.peers,
+            to_peers.controllers.clone(),
+        ));
         let mut part = Part::Member;
         if is_new {
             let random = storage::random_id::random_uuid().map_err(StartError::Random)?;
@@ -159,6 +164,7 @@ impl Quorum {
             cluster_id: self.identity.cluster_id().cloned(),
             first_credentials,
             session_timeout_ms: settings.controller.broker_session_timeout_ms,
+            election_timeout_ms: settings.peers.election_timeout_ms,
             snapshot_bytes: given.unwrap_or(ControllerConfig::SNAPSHOT_BYTES_DEFAULT),
         };
         if let Part::Observer { .. } = self.part {
@@ -218,7 +224,7 @@ impl Quorum {
                 security: broker.to_brokers().clone(),
                 listener,
             };
-            tokio::spawn(brokers::watch(controller.clone(), to_brokers));
+            tokio::spawn(brokers::watch(controller.clone(), to_brokers, config.peers.clone()));
         }
     }
 

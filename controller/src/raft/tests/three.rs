@@ -342,3 +342,13 @@ fn a_node_is_current_when_it_has_what_was_committed_before_its_start() {
     cluster.tick_until("it catches up", |cluster| cluster.current.contains(&late));
     assert_eq!(cluster.topics(late), ["a", "b"]);
 }
+
+#[test]
+fn the_election_timeout_is_configurable_above_a_minimum() {
+    for (election_timeout_ms, ticks) in [(9_000, 90), (0, 5)] {
+        let config = ControllerConfig { election_timeout_ms, ..config(1, u64::MAX) };
+        let node =
+            Node::new(config, Box::new(MemStore::new()), Arc::new(AnyConfig::default())).unwrap();
+        assert_eq!(node.raw.raft.election_timeout(), ticks);
+    }
+}

@@ -224,3 +224,12 @@ fn nodes_that_were_formatted_one_by_one_form_one_cluster() {
     // Alone the last one to stop has nobody to hand over to.
     nodes.into_iter().for_each(|(_, _, running)| running.kill());
 }
+
+#[test]
+fn a_broker_without_a_controller_exits_after_the_registration_timeout() {
+    let node = node(11, "broker", &format!("1@127.0.0.1:{}", free_port()))
+        .with("initial.broker.registration.timeout.ms", "200");
+    let mut broker = node.launch();
+    let _ = broker.process().wait_for_line("within initial.broker.registration.timeout.ms=200");
+    assert!(!broker.process().wait_for_end().success());
+}

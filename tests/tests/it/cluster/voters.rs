@@ -49,21 +49,33 @@ fn serves_no_clients(controller: &str) {
     assert_eq!(operator.try_call(12, &metadata::Request::default()), None);
 }
 
-#[test]
-fn controllers_come_and_go_by_kafkas_tool() {
-    let mut cluster = Cluster::start(&[]);
-    serves_no_clients(cluster.controller_of(1));
+/// Returns a controller that knows the cluster, but that no other node lists.
+fn fourth_controller(cluster: &Cluster) -> Node {
     let controllers = NODES.map(|id| cluster.controller_of(id)).join(",");
     let node = Node::new();
     let listeners =
         format!("PLAINTEXT://{},CONTROLLER://127.0.0.1:{}", node.bootstrap(), free_port());
-    // Nobody lists it, and it finds the others.
-    let node = node
-        .with("node.id", "4")
+    node.with("node.id", "4")
         .with("process.roles", "broker,controller")
         .with("listeners", &listeners)
         .with("controller.listener.names", "CONTROLLER")
-        .with("controller.quorum.bootstrap.servers", &controllers);
+        .with("controller.quorum.bootstrap.servers", &controllers)
+}
+
+#[test]
+fn a_controller_with_auto_join_becomes_a_voter() {
+    let cluster = Cluster::start(&[]);
+    let node = fourth_controller(&cluster).with("controller.quorum.auto.join.enable", "true");
+    let fourth = node.start();
+    wait_for_members(&cluster, 1, &[1, 2, 3, 4], &[]);
+    fourth.kill();
+}
+
+#[test]
+fn controllers_come_and_go_by_kafkas_tool() {
+    let mut cluster = Cluster::start(&[]);
+    serves_no_clients(cluster.controller_of(1));
+    let node = fourth_controller(&cluster);
     let fourth = node.start();
     wait_for_members(&cluster, 1, &[1, 2, 3], &[4]);
 
