@@ -139,7 +139,7 @@ fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic 
             (transactions.state_log_num_partitions, transactions.state_log_replication_factor)
         }
         SHARE_STATE_TOPIC => {
-            configs.push(("compression.type", "uncompressed".to_owned()));
+            configs.push(("compression.type", "producer".to_owned()));
             configs.push(("min.insync.replicas", share.state_topic_min_isr.to_string()));
             configs.push(("segment.bytes", share.state_topic_segment_bytes.to_string()));
             configs.push(("unclean.leader.election.enable", "false".to_owned()));

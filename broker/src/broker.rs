@@ -185,7 +185,7 @@ impl Broker {
         &self.parts.connectivity
     }
 
-    pub fn replicas(&self) -> &ReplicaManager {
+    pub fn replicas(&self) -> &Arc<ReplicaManager> {
         &self.parts.replicas
     }
 

@@ -10,6 +10,7 @@ mod advice;
 pub mod alter;
 mod authorizer;
 mod check;
+mod coordinators;
 pub mod describe;
 pub mod env;
 pub mod error;
@@ -42,6 +43,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use authorizer::{Exceptions, listed_principals};
+pub use coordinators::{AddPartitionsRetry, CoordinatorLogConfig, CoordinatorsConfig};
 pub use error::ConfigError;
 pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
@@ -90,6 +92,7 @@ pub struct BrokerConfig {
     pub producers: ProducerConfig,
     pub transactions: TransactionsConfig,
     pub share: ShareConfig,
+    pub coordinators: CoordinatorsConfig,
     pub controller: ControllerConfig,
     pub peers: PeerConfig,
     pub durability: Durability,
@@ -461,6 +464,7 @@ impl BrokerConfig {
             producers: read.producers(),
             transactions: read.transactions(warnings),
             share: read.share(warnings),
+            coordinators: CoordinatorsConfig::read(&read)?,
             controller: read.controller(&storage, quorum)?,
             storage,
             peers: PeerConfig::read(&read),

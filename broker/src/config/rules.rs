@@ -11,7 +11,7 @@ use super::alter::{self, AlterError, Configs};
 use super::describe::Overrides;
 use super::table::Scope;
 use super::value::Value;
-use super::{BrokerConfig, LiveConfig};
+use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig};
 use crate::group::OFFSETS_TOPIC;
 use crate::share::coordinator::SHARE_STATE_TOPIC;
 use crate::transaction::TRANSACTION_STATE_TOPIC;
@@ -67,6 +67,15 @@ impl ConfigRules for LiveConfig {
 }
 
 impl BrokerConfig {
+    /// Returns how the coordinator of `topic`, one of the three internal topics, reads and writes it.
+    pub fn coordinator_log(&self, topic: &str) -> CoordinatorLogConfig {
+        match topic {
+            OFFSETS_TOPIC => self.coordinators.offsets_log,
+            SHARE_STATE_TOPIC => self.coordinators.share_log,
+            _ => self.coordinators.transaction_log,
+        }
+    }
+
     /// Returns the configured replication factor of an internal topic, or `None` for any other topic.
     pub fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
         let wanted = match topic {

@@ -9,11 +9,8 @@ use protocol_codec::records::{
     Batch, BatchHeader, BatchView, Compression, RecordIter, split_batches,
 };
 
-use super::log::{CoordinatorLog, ReplayError};
+use super::log::{CoordinatorLog, DECOMPRESSED_BATCH_BYTES_MAX, ReplayError};
 use super::machine::{MachineRecord, StateMachine};
-
-/// What one compressed batch of the internal topic may grow to.
-const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A machine in the state that the partition's log describes, and the number of records in it.
 pub(super) fn load<M: StateMachine>(

@@ -5,6 +5,9 @@ use protocol_codec::ErrorCode;
 use storage::EndTransaction;
 use thiserror::Error;
 
+/// What one compressed batch of the internal topic may grow to.
+pub const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
+
 /// Why a batch did not become durable. Its shard is dropped and loaded again.
 #[derive(Debug, Clone, Error, PartialEq, Eq)]
 pub enum AppendError {

@@ -122,7 +122,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 
     /// Tells every machine, and those that are loaded from now on.
-    pub(super) fn tell_metadata(&self, image: &Arc<MetadataImage>) {
+    pub(crate) fn tell_metadata(&self, image: &Arc<MetadataImage>) {
         *self.shared.image.lock() = Arc::clone(image);
         for shard in self.shared.active_shards() {
             shard.learn(self.shared.now(), image);

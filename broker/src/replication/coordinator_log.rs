@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol_codec::records::{ValidatedBatch, split_batches};
+use protocol_codec::records::compression::compress;
+use protocol_codec::records::{
+    BATCH_OVERHEAD, Compression, LOG_OVERHEAD, ValidatedBatch, split_batches,
+};
 use storage::log::Unwritable;
 use storage::{NotDurable, RequiredAcks};
 use tokio::runtime::Handle;
@@ -13,11 +16,10 @@ use super::{Partition, ReplicaManager};
 use crate::blocking;
 use crate::broker::Clock;
 use crate::config::LiveConfig;
-use crate::coordinator::log::{AppendDone, AppendError, CoordinatorLog, ReplayError, Write};
+use crate::coordinator::log::{
+    AppendDone, AppendError, CoordinatorLog, DECOMPRESSED_BATCH_BYTES_MAX, ReplayError, Write,
+};
 use crate::error_mapping::ToErrorCode;
-
-/// How much a replay reads at a time. One batch may be larger.
-const REPLAY_BYTES: usize = 1 << 20;
 
 /// How often an append that waits for a hung directory checks whether it can proceed.
 const HUNG_RETRY: Duration = Duration::from_millis(50);
@@ -89,6 +91,8 @@ impl ReplicaLog {
             Write::Batch(batch) => {
                 let batch = ValidatedBatch::internal(batch)
                     .map_err(|error| AppendError::Storage(error.to_string()))?;
+                let codec = self.config.load().coordinator_log(self.topic).compression;
+                let batch = compressed(&batch, codec).unwrap_or(batch);
                 partition.append_as_coordinator(log, &batch, epoch, acks, now_ms)
             }
             Write::End(end) => partition.end_transaction(log, end, epoch, acks, now_ms),
@@ -111,6 +115,26 @@ impl ReplicaLog {
         let is_led = partition.is_leader() && partition.leadership().epoch == epoch;
         is_led.then_some(partition)
     }
+}
+
+/// Compresses an uncompressed batch. Returns `None` if the batch is to be written as it is.
+///
+/// Coordinators fill batches up to the topic's size limit, so a batch that compression would enlarge stays uncompressed.
+fn compressed(batch: &ValidatedBatch, codec: Compression) -> Option<ValidatedBatch> {
+    if codec == Compression::None || batch.size() > DECOMPRESSED_BATCH_BYTES_MAX {
+        return None;
+    }
+    let mut bytes = vec![0; BATCH_OVERHEAD];
+    compress(codec, None, batch.payload(), &mut bytes).ok()?;
+    if bytes.len() >= batch.size() {
+        return None;
+    }
+    let mut header = *batch.header();
+    header.attributes = header.attributes.with_compression(codec);
+    header.batch_length = i32::try_from(bytes.len() - LOG_OVERHEAD).ok()?;
+    header.crc = header.checksum(bytes.get(BATCH_OVERHEAD..)?);
+    *bytes.first_chunk_mut::<BATCH_OVERHEAD>()? = header.to_bytes();
+    ValidatedBatch::internal(&Bytes::from(bytes)).ok()
 }
 
 fn when_committed(log: &Arc<storage::Log>, end: i64, epoch: i32, done: AppendDone) {
@@ -176,10 +200,11 @@ impl CoordinatorLog for ReplicaLog {
         if led.is_hung() {
             return Err(ReplayError::Storage("the log directory is hung".into()));
         }
+        let read_bytes = self.config.load().coordinator_log(self.topic).load_buffer_bytes;
         let end = log.log_end_offset();
         let mut offset = log.log_start_offset();
         while offset < end {
-            let slices = log.read(offset, REPLAY_BYTES, end, true).map_err(|error| {
+            let slices = log.read(offset, read_bytes, end, true).map_err(|error| {
                 tracing::error!(partition, code = %error.error_code().name(), "Replay failed: {error}");
                 storage(&error)
             })?;
@@ -210,4 +235,78 @@ fn whole_batches(bytes: &Bytes) -> (usize, i64) {
         whole.1 = header.base_offset + i64::from(header.last_offset_delta) + 1;
     }
     whole
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol_codec::records::compression::decompress;
+    use protocol_codec::records::{Batch, BatchBuilder};
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::broker::Broker;
+    use crate::group::OFFSETS_TOPIC;
+    use crate::run::testing::TestNode;
+    use crate::share::coordinator::SHARE_STATE_TOPIC;
+    use crate::transaction::TRANSACTION_STATE_TOPIC;
+
+    /// Appends the batches to a new internal topic, and returns the pieces in which they are read back.
+    async fn round_trip(broker: &Broker, topic: &'static str, batches: &[Bytes]) -> Vec<Bytes> {
+        broker.auto_topics().create([topic], None);
+        let epoch = loop {
+            match broker.replicas().partition(topic, 0).filter(|partition| partition.is_leader()) {
+                Some(partition) => break partition.leadership().epoch,
+                None => tokio::time::sleep(Duration::from_millis(5)).await,
+            }
+        };
+        let (replicas, config) = (broker.replicas().clone(), broker.live_config().clone());
+        let log = ReplicaLog::new(topic, replicas, config, broker.clock());
+        for batch in batches {
+            let (sender, appended) = oneshot::channel();
+            let done: AppendDone = Box::new(move |result| drop(sender.send(result)));
+            log.append(0, epoch, Write::Batch(batch.clone()), done);
+            assert_eq!(appended.await.unwrap(), Ok(()));
+        }
+        let mut pieces = Vec::new();
+        let mut sink = |piece: Bytes| -> Result<(), ReplayError> {
+            pieces.push(piece);
+            Ok(())
+        };
+        log.replay(0, epoch, &mut sink).unwrap();
+        pieces
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn internal_topics_are_compressed_and_loaded_as_configured() {
+        let node = TestNode::start(&[
+            "offsets.topic.num.partitions=1",
+            "offsets.topic.compression.codec=4",
+            "offsets.load.buffer.size=1",
+            "share.coordinator.state.topic.num.partitions=1",
+            "share.coordinator.state.topic.compression.codec=1",
+            "share.coordinator.load.buffer.size=1",
+            "transaction.state.log.num.partitions=1",
+            "transaction.state.log.load.buffer.size=1",
+        ])
+        .await;
+        let batches = [1_000, 1].map(|size| {
+            let mut builder = BatchBuilder::new();
+            builder.append(0, None, Some(&vec![0; size]), &[]).unwrap();
+            builder.build().unwrap()
+        });
+        for (topic, codec) in [
+            (OFFSETS_TOPIC, Compression::Zstd),
+            (SHARE_STATE_TOPIC, Compression::Gzip),
+            (TRANSACTION_STATE_TOPIC, Compression::None),
+        ] {
+            let pieces = round_trip(node.broker(), topic, &batches).await;
+            let [large, small] = &pieces[..] else { panic!("{topic}: {} pieces", pieces.len()) };
+            let [large, small] = [large, small].map(|piece| Batch::read(piece).unwrap());
+            assert_eq!(large.header().attributes.compression().unwrap(), codec, "{topic}");
+            let records = decompress(codec, &large.payload(), 1 << 20).unwrap();
+            assert_eq!(records, batches[0][BATCH_OVERHEAD..]);
+            assert_eq!(small.header().attributes.compression().unwrap(), Compression::None);
+        }
+        node.stop().await;
+    }
 }

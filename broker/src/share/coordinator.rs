@@ -24,6 +24,7 @@ mod tests;
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use controller::MetadataImage;
 use protocol_codec::ErrorCode;
@@ -49,6 +50,8 @@ pub struct ShareCoordinatorConfig {
     pub topic_partitions: i32,
     /// Largest batch that the internal topic takes (`message.max.bytes`).
     pub record_bytes_max: usize,
+    /// `share.coordinator.write.timeout.ms`
+    pub write_timeout: Duration,
 }
 
 impl ShareCoordinatorConfig {
@@ -57,6 +60,7 @@ impl ShareCoordinatorConfig {
         Self {
             topic_partitions: broker.share.state_topic_num_partitions,
             record_bytes_max: usize::try_from(broker.log.max_message_bytes).unwrap_or(0),
+            write_timeout: broker.coordinators.share_write_timeout,
         }
     }
 }

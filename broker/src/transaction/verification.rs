@@ -22,7 +22,7 @@ use super::event::Add;
 use super::machine::PATIENCE_MS;
 use super::state::Partitions;
 use crate::broker::Broker;
-use crate::config::BrokerConfig;
+use crate::config::{AddPartitionsRetry, BrokerConfig};
 use crate::links::ask_leader;
 
 /// The version in which brokers of one release ask each other.
@@ -84,20 +84,32 @@ pub enum Question {
 /// Asks the coordinator, for as long as requests wait there at most. Gives the partitions that do not belong
 /// to a transaction of the producer.
 pub async fn ask(broker: &Broker, question: Question, asked: Add) -> Result<Partitions, ErrorCode> {
-    let deadline = Instant::now() + Duration::from_millis(PATIENCE_MS.unsigned_abs());
-    let mut pause = PAUSE_MIN;
+    let config = broker.config().coordinators.add_partitions;
+    let attempt = || ask_once(broker, question, asked.clone());
+    let answer = retry(config, attempt, |error| passes(broker, &asked, error)).await;
+    answer.map_err(|error| match error {
+        // It may go on with a new epoch.
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        error => error,
+    })
+}
+
+/// Repeats `attempt` while it fails with a retriable error and the timeout has not passed.
+async fn retry<F: Future<Output = Result<Partitions, ErrorCode>>>(
+    config: AddPartitionsRetry,
+    mut attempt: impl FnMut() -> F,
+    is_retriable: impl Fn(ErrorCode) -> bool,
+) -> Result<Partitions, ErrorCode> {
+    let timeout = config.timeout.unwrap_or(Duration::from_millis(PATIENCE_MS.unsigned_abs()));
+    let deadline = Instant::now() + timeout;
+    let mut pause = config.backoff.unwrap_or(PAUSE_MIN);
     loop {
-        let answer = ask_once(broker, question, asked.clone()).await;
-        let passes = answer.as_ref().is_err_and(|error| passes(broker, &asked, *error));
-        if !passes || Instant::now() + pause > deadline {
-            return answer.map_err(|error| match error {
-                // It may go on with a new epoch.
-                ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-                error => error,
-            });
+        match attempt().await {
+            Err(error) if is_retriable(error) && Instant::now() + pause <= deadline => {}
+            answer => return answer,
         }
         sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = config.backoff.unwrap_or((pause * 2).min(PAUSE_MAX));
     }
 }
 
@@ -126,6 +138,10 @@ async fn ask_once(
         None => Err(ErrorCode::CoordinatorNotAvailable),
         Some(leader) if leader == broker.node_id() => match question {
             Question::Verify => broker.transactions().missing(asked).await,
+            // Waiting in the coordinator could exceed the configured timeout.
+            Question::Add if broker.config().coordinators.add_partitions.timeout.is_some() => {
+                added(broker.transactions().add_now(asked).await)
+            }
             Question::Add => added(broker.transactions().add(asked).await),
         },
         // As Kafka does: what cannot be verified is taken.
@@ -216,6 +232,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::config::Sources;
 
     /// The answer for a partition of each topic.
     fn answer(errors: &[(&'static str, ErrorCode)]) -> Response {
@@ -242,5 +259,21 @@ mod tests {
         }
         let confirmed = missing(asked.clone(), answer(&[("a", ErrorCode::None)]));
         assert_eq!(confirmed, Ok(Partitions::from([("z".into(), BTreeSet::from([0]))])));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn adding_a_partition_is_retried_as_configured() {
+        let overrides = vec![
+            "add.partitions.to.txn.retry.backoff.ms=30".to_owned(),
+            "add.partitions.to.txn.retry.backoff.max.ms=110".to_owned(),
+        ];
+        let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+        let mut attempts = 0;
+        let attempt = || {
+            attempts += 1;
+            std::future::ready(Err(ErrorCode::ConcurrentTransactions))
+        };
+        let result = retry(loaded.config.coordinators.add_partitions, attempt, |_| true).await;
+        assert_eq!((result, attempts), (Err(ErrorCode::ConcurrentTransactions), 4));
     }
 }

@@ -57,14 +57,17 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Longest metadata text of a committed offset."),
     int("offsets.commit.timeout.ms").default("5000").min(1).acted(
         "How long an offset commit waits until it is replicated."),
-    int("offsets.load.buffer.size").default("5242880").min(1).known(
-        "Bytes read at a time when groups are loaded from the offsets topic."),
+    int("offsets.load.buffer.size").default("5242880").min(1).acted(
+        "The bytes that are read at a time when a partition of __consumer_offsets is loaded. \
+         The size is 1 MiB unless this key is set."),
     long("offsets.retention.check.interval.ms").default("600000").min(1).acted(
         "How often committed offsets are checked for expiry."),
     int("offsets.retention.minutes").default("10080").min(1).acted(
         "How long committed offsets of an empty group, or of a topic it no longer reads, are \
          kept."),
-    int("offsets.topic.compression.codec").default("0").known("Compression of the offsets topic."),
+    int("offsets.topic.compression.codec").default("0").acted(
+        "The compression of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 \
+         (zstd). A batch that would not shrink stays uncompressed."),
     int("offsets.topic.num.partitions").default("50").min(1).acted(
         "Partitions of the offsets topic. It should not change later."),
     short("offsets.topic.replication.factor").default("3").min(1).acted(

@@ -121,12 +121,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .cluster_wide().known("Largest write buffer the share coordinator keeps for later use."),
     int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").min(1)
         .internal().known("How often the state of idle share partitions is written as a snapshot."),
-    int("share.coordinator.load.buffer.size").default("5242880").min(1).known(
-        "Bytes read at a time when share state is loaded."),
+    int("share.coordinator.load.buffer.size").default("5242880").min(1).acted(
+        "The bytes that are read at a time when a partition of __share_group_state is loaded. \
+         The size is 1 MiB unless this key is set."),
     int("share.coordinator.snapshot.update.records.per.snapshot").default("500")
         .range(0, 500).known("Updates after which share state is written as a snapshot."),
-    int("share.coordinator.state.topic.compression.codec").default("0").known(
-        "Compression of the share state topic."),
+    int("share.coordinator.state.topic.compression.codec").default("0").acted(
+        "The compression of __share_group_state: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 \
+         (zstd). A batch that would not shrink stays uncompressed."),
     short("share.coordinator.state.topic.min.isr").default("2").min(1).acted(
         "min.insync.replicas of the share state topic."),
     int("share.coordinator.state.topic.num.partitions").default("50").min(1).acted(
@@ -138,8 +140,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("share.coordinator.state.topic.segment.bytes").default("104857600").min(1).acted(
         "Segment size of the share state topic."),
     int("share.coordinator.threads").default("1").min(1).known("Threads of the share coordinator."),
-    int("share.coordinator.write.timeout.ms").default("5000").min(1).known(
-        "How long a write of share state may wait."),
+    int("share.coordinator.write.timeout.ms").default("5000").min(1).acted(
+        "How long the share coordinator waits for a write to be replicated before it returns a \
+         retriable error."),
     int("share.fetch.purgatory.purge.interval.requests").default("1000").known(
         "How many finished waiting ShareFetch requests Kafka keeps before it sweeps them."),
 ];

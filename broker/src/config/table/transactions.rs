@@ -4,10 +4,12 @@ use super::row::{ConfigKey, boolean, int, short};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
-    int("add.partitions.to.txn.retry.backoff.max.ms").default("100").min(0).known(
-        "Longest wait before a coordinator asks again to add a partition to a transaction."),
-    int("add.partitions.to.txn.retry.backoff.ms").default("20").min(1).known(
-        "First wait before a coordinator asks again to add a partition to a transaction."),
+    int("add.partitions.to.txn.retry.backoff.max.ms").default("100").min(0).acted(
+        "How long a partition leader keeps trying to add a partition while the previous \
+         transaction is still completing. The limit is 5000 unless this key is set."),
+    int("add.partitions.to.txn.retry.backoff.ms").default("20").min(1).acted(
+        "The backoff before a partition leader tries again to add a partition to a transaction. \
+         It doubles from 5 to 200 unless this key is set."),
     int("producer.id.expiration.check.interval.ms").default("600000").min(1).internal().acted(
         "How often idle producer ids are looked for."),
     int("producer.id.expiration.ms").default("86400000").min(1).cluster_wide().acted(
@@ -20,8 +22,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Whether a partition asks the coordinator if a transaction is really going on."),
     int("transaction.remove.expired.transaction.cleanup.interval.ms").default("3600000")
         .min(1).acted("How often unused transactional ids are looked for."),
-    int("transaction.state.log.load.buffer.size").default("5242880").min(1).known(
-        "Bytes read at a time when transactions are loaded."),
+    int("transaction.state.log.load.buffer.size").default("5242880").min(1).acted(
+        "The bytes that are read at a time when a partition of __transaction_state is loaded. \
+         The size is 1 MiB unless this key is set."),
     int("transaction.state.log.min.isr").default("2").min(1).acted(
         "min.insync.replicas of the transaction state topic."),
     int("transaction.state.log.num.partitions").default("50").min(1).acted(

@@ -1,6 +1,7 @@
 //! What leaders and the group coordinator call, if this broker coordinates the partition.
 
 use protocol_codec::ErrorCode;
+use tokio::time::timeout;
 
 use super::ShareCoordinator;
 use super::event::{Answer, Event, Question, Refusal, Summary};
@@ -57,6 +58,8 @@ impl ShareCoordinator {
             // A leader that reads is written down too.
             _ => self.submit(&id, event),
         };
-        parked(waiter).await
+        // A write that times out may still be committed. The stamp makes its retry idempotent.
+        let answer = timeout(self.config().write_timeout, parked(waiter)).await;
+        answer.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 }

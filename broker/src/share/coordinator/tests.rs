@@ -1,6 +1,7 @@
 //! Leaders that come and go, and a topic that Kafka has written to.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataImage, MetadataRecord};
@@ -12,7 +13,9 @@ use protocol_codec::{ErrorCode, Uuid};
 use super::event::{Answer, Event, Question, Refusal};
 use super::record::{Change, Record};
 use super::stamp::Stamp;
-use super::{Machine, ShareCoordinatorConfig};
+use super::{Machine, ShareCoordinator, ShareCoordinatorConfig};
+use crate::config::{BrokerConfig, Sources};
+use crate::coordinator::log::memory::MemoryLog;
 use crate::coordinator::machine::MachineRecord;
 use crate::coordinator::{Now, StateMachine, Token};
 use crate::share::key::ShareKey;
@@ -30,7 +33,11 @@ struct Written {
 
 impl Written {
     fn new() -> Self {
-        let config = ShareCoordinatorConfig { topic_partitions: 1, record_bytes_max: 1 << 20 };
+        let config = ShareCoordinatorConfig {
+            topic_partitions: 1,
+            record_bytes_max: 1 << 20,
+            write_timeout: Duration::from_secs(5),
+        };
         let mut machine = Machine::new(Arc::new(config));
         machine.learn(NOW, &with_topic());
         Self { machine, log: Vec::new(), stamp: None }
@@ -197,4 +204,29 @@ fn changes_that_kafka_wrote_count() {
     let [Record { change: Change::Whole(known), .. }] = &loaded[..] else { panic!("{loaded:?}") };
     assert_eq!((known.start_offset, known.leader_epoch), (2, 7));
     assert!(coordinator.machine.on_loaded(NOW).records.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_times_out_as_configured() {
+    let overrides = vec!["share.coordinator.write.timeout.ms=7000".to_owned()];
+    let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config;
+    let log = Arc::new(MemoryLog::default());
+    let coordinator =
+        ShareCoordinator::new(ShareCoordinatorConfig::new(&config), log.clone(), Arc::new(|| NOW));
+    coordinator.tell_metadata(&with_topic());
+    coordinator.elected(coordinator.partition_for(&key().coordinator_id()), 0);
+    log.hold();
+    let key = key();
+    for (seconds, expected) in [(6, Ok(())), (8, Err(ErrorCode::CoordinatorNotAvailable))] {
+        let write = coordinator.change(
+            &key,
+            Question::Initialize { state_epoch: 1, start_offset: 0 },
+            None,
+        );
+        let commit = async {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            assert!(log.release_one());
+        };
+        assert_eq!(tokio::join!(write, commit).0.map_err(|refusal| refusal.error), expected);
+    }
 }
