@@ -44,9 +44,7 @@ fn protects(
     setting: &Setting,
     value: &Value,
 ) -> Result<(), ConfigError> {
-    let text = value.to_string();
-    let harmless = text.is_empty() || Some(text.as_str()) == key.default;
-    if harmless {
+    if !key.is_unsupported_protection(&value.to_string()) {
         return Ok(());
     }
     let why = "this protects something and is not there yet, so the broker does not start with it; \

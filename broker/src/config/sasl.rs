@@ -269,6 +269,7 @@ impl Reader<'_> {
             let mechanism = known(&name).map_err(|why| {
                 keys.refused(ENABLED, format!("{why}, which listener {listener} would use"))
             })?;
+            self.check_callback_handler(listener, mechanism)?;
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
             if mechanism == SaslMechanism::Plain && jaas.plain_users().next().is_none() {
                 return Err(self.nobody(listener));
@@ -282,6 +283,37 @@ impl Reader<'_> {
             enabled.push(EnabledMechanism { mechanism, jaas, oauth, max_reauth });
         }
         Ok(enabled)
+    }
+
+    /// Rejects a custom server callback handler. Ignoring it would authenticate clients by other rules than the
+    /// operator has configured.
+    fn check_callback_handler(
+        &self,
+        listener: &str,
+        mechanism: SaslMechanism,
+    ) -> Result<(), ConfigError> {
+        let built_in = match mechanism {
+            SaslMechanism::Plain => {
+                "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler"
+            }
+            SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
+                "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler"
+            }
+            // `OauthConfig` checks the handler of this mechanism.
+            SaslMechanism::OauthBearer => return Ok(()),
+        };
+        let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
+        let key = keys.own_name("sasl.server.callback.handler.class");
+        match self.layers.given(&key) {
+            Some(setting) if !["", built_in].contains(&setting.value.trim()) => {
+                let why = format!(
+                    "Barnabas cannot load Java classes; remove this setting to use the built-in {mechanism} \
+                     authentication"
+                );
+                Err(ConfigError::refused(&key, Some(setting), why))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The JAAS settings of a mechanism on a listener. There may be none: SCRAM needs them only to log in

@@ -488,3 +488,21 @@ fn a_bad_node_id_is_named_as_it_was_given() {
     assert!(error.starts_with("server.properties:1: broker.id=x is not valid"), "{error}");
     assert_eq!(load("broker.id=7").unwrap().config.node_id, 7);
 }
+
+#[test]
+fn java_security_plugins_prevent_startup() {
+    for (key, equivalent) in [
+        (
+            "listener.name.a.oauthbearer.sasl.oauthbearer.jwt.validator.class",
+            "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+        ),
+        ("security.providers", ""),
+        ("ssl.keymanager.algorithm", "PKIX"),
+        ("ssl.provider", "SunJSSE"),
+        ("listener.name.a.ssl.trustmanager.algorithm", "SunX509"),
+    ] {
+        assert!(load(&format!("{key}={equivalent}")).is_ok(), "{key}");
+        let error = load(&format!("{key}=custom")).unwrap_err();
+        assert!(error.contains(&format!("{key}=custom")), "{error}");
+    }
+}

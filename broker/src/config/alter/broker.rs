@@ -4,7 +4,7 @@
 use super::{AlterError, Configs, InvalidRequest};
 use crate::config::live::{LISTENER_KEYS, can_change};
 use crate::config::settings::{Origin, Setting, Settings, broker_key};
-use crate::config::table::{self, ConfigKey, Kind, Treatment, UpdateMode};
+use crate::config::table::{self, ConfigKey, Kind, UpdateMode};
 use crate::config::value::{self, names_one_twice};
 use crate::config::{BrokerConfig, ConfigError};
 
@@ -176,7 +176,7 @@ fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterError
             "Invalid value {text} for configuration {name}: {why}"
         )));
     }
-    if key.treatment == Treatment::Protects && changed {
+    if key.is_unsupported_protection(&value.to_string()) {
         let why = "this protects something and is not there yet";
         return Err(InvalidRequest(format!("{name}: {why}")));
     }

@@ -139,3 +139,25 @@ fn users_may_stand_in_a_jaas_file() {
     assert_eq!(sasl.to_brokers.unwrap().user, "admin");
     assert_eq!(load("SCRAM-SHA-256").to_brokers.unwrap().user, "node");
 }
+
+#[test]
+fn a_custom_callback_handler_prevents_startup() {
+    for (mechanism, built_in) in [
+        ("plain", "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler"),
+        (
+            "scram-sha-512",
+            "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+        ),
+    ] {
+        let with = |class: &str| {
+            let handler = format!(
+                "listener.name.sasl_plaintext.{mechanism}.sasl.server.callback.handler.class={class}"
+            );
+            let enabled = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
+            load(&[LISTENER, BETWEEN, enabled, BETWEEN_PLAIN, USERS, &handler])
+        };
+        assert!(with(built_in).is_ok());
+        let error = with("com.example.Ldap").unwrap_err();
+        assert!(error.contains("com.example.Ldap: Barnabas cannot load Java classes"), "{error}");
+    }
+}

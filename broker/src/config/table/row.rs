@@ -123,6 +123,8 @@ pub struct ConfigKey {
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
     pub treatment: Treatment,
+    /// For [`Treatment::Protects`]: the values besides the default that name what Barnabas does anyway.
+    pub equivalents: &'static [&'static str],
     pub doc: &'static str,
 }
 
@@ -160,6 +162,14 @@ impl ConfigKey {
         self.kind == Kind::Password
     }
 
+    /// Returns whether `value` asks for a security feature that Barnabas does not have.
+    pub fn is_unsupported_protection(&self, value: &str) -> bool {
+        let mut supported = self.default.iter().chain(self.equivalents);
+        self.treatment == Treatment::Protects
+            && !value.is_empty()
+            && !supported.any(|supported| supported.eq_ignore_ascii_case(value))
+    }
+
     const fn new(name: &'static str, kind: Kind) -> Self {
         Self {
             name,
@@ -171,6 +181,7 @@ impl ConfigKey {
             broker_defaults: &[],
             internal: false,
             treatment: Treatment::Known,
+            equivalents: &[],
             doc: "",
         }
     }
@@ -206,6 +217,10 @@ impl ConfigKey {
     }
     pub(super) const fn falls_back_to(mut self, broker_keys: &'static [&'static str]) -> Self {
         self.broker_defaults = broker_keys;
+        self
+    }
+    pub(super) const fn equivalent(mut self, values: &'static [&'static str]) -> Self {
+        self.equivalents = values;
         self
     }
     pub(super) const fn internal(mut self) -> Self {

@@ -113,8 +113,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever").known(
         "The class that fetches tokens."),
     class("sasl.oauthbearer.jwt.validator.class")
-        .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator").known(
-        "The class that checks tokens."),
+        .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
+        .equivalent(&["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"])
+        .protects(
+        "The class that validates tokens. Only Kafka's DefaultJwtValidator and \
+         BrokerJwtValidator are built in."),
     string("sasl.oauthbearer.scope").known(
         "Scope asked for with the OAuth client credentials grant."),
     string("sasl.oauthbearer.scope.claim.name").default("scope").acted(
@@ -129,7 +132,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("security.inter.broker.protocol").default("PLAINTEXT")
         .one_of(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]).acted(
         "Security protocol between brokers, if inter.broker.listener.name is not given."),
-    string("security.providers").known("Java security providers."),
+    string("security.providers").protects(
+        "Java security providers, which can replace the verification of certificates."),
     boolean("ssl.allow.dn.changes").default("false").acted(
         "Whether a new certificate may carry another name."),
     boolean("ssl.allow.san.changes").default("false").acted(
@@ -143,8 +147,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How the name of the other end is checked against its certificate."),
     class("ssl.engine.factory.class").per_broker().protects("The class that makes TLS engines."),
     password("ssl.key.password").per_broker().acted("Password of the private key."),
-    string("ssl.keymanager.algorithm").default("SunX509").per_broker().known(
-        "Java's key manager algorithm."),
+    string("ssl.keymanager.algorithm").default("SunX509").per_broker()
+        .equivalent(&["NewSunX509", "PKIX"]).protects(
+        "Java's key manager algorithm. SunX509, NewSunX509 and PKIX are accepted."),
     password("ssl.keystore.certificate.chain").per_broker().acted(
         "The certificate chain, as PEM text."),
     password("ssl.keystore.key").per_broker().acted("The private key, as PEM text."),
@@ -154,11 +159,15 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("ssl.principal.mapping.rules").default("DEFAULT").acted(
         "Rules from certificate names to short names."),
     string("ssl.protocol").default("TLSv1.3").per_broker().known("TLS version that is preferred."),
-    string("ssl.provider").per_broker().known("Java's TLS provider."),
+    string("ssl.provider").per_broker().equivalent(&["SunJSSE"]).protects(
+        "Java's TLS provider, which can restrict the algorithms, as in FIPS mode. SunJSSE is \
+         accepted."),
     string("ssl.secure.random.implementation").per_broker().known(
         "Java's random number generator."),
-    string("ssl.trustmanager.algorithm").default("PKIX").per_broker().known(
-        "Java's trust manager algorithm."),
+    string("ssl.trustmanager.algorithm").default("PKIX").per_broker()
+        .equivalent(&["SunPKIX", "SunX509", "X509"]).protects(
+        "Java's trust manager algorithm, which decides which certificates are trusted. PKIX, \
+         SunPKIX, SunX509 and X509 are accepted."),
     password("ssl.truststore.certificates").per_broker().acted(
         "Trusted certificates, as PEM text."),
     string("ssl.truststore.location").per_broker().acted("File with the trusted certificates."),
