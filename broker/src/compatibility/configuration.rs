@@ -27,7 +27,9 @@ fn document() -> String {
          - **While it runs**, `barnabas config set` and `kafka-configs.sh --alter` change what is not \
          `read-only`: `per-broker` keys for one broker at a time, `cluster-wide` ones for one or for all.\n\
          - **A topic** has keys of its own. Without one, the broker's key beside it counts.\n\
-         - `listener.name.NAME.` before a key of TLS, SASL or connections is for the listener NAME only.\n\n",
+         - `listener.name.NAME.` before a key of TLS, SASL or connections is for the listener NAME only.\n\
+         - A key that is **not applicable** or **not implemented yet** is validated and shown, but has no effect. \
+         A node that starts with such a key logs a warning with the reason.\n\n",
     );
     topics(&mut page);
     brokers(&mut page);
@@ -47,8 +49,7 @@ fn topics(page: &mut String) {
     page.push_str("## Topics\n\n");
     let acted = keys(Scope::Topic, Treatment::Acted);
     section(page, "### In force", "", acted, Column::BrokerKeys);
-    let known = keys(Scope::Topic, Treatment::Known);
-    section(page, "### Known, without effect yet", "", known, Column::BrokerKeys);
+    ignored(page, Scope::Topic, Column::BrokerKeys);
     page.push_str(
         "`message.format.version`, `message.downconversion.enable` and \
          `message.timestamp.difference.max.ms`, which old clients still send when they create a \
@@ -77,13 +78,7 @@ fn brokers(page: &mut String) {
         keys(Scope::Broker, Treatment::Protects),
         Column::Update,
     );
-    section(
-        page,
-        "### Known, without effect yet",
-        "Their values are checked and shown. Setting one of them is warned of once.",
-        keys(Scope::Broker, Treatment::Known),
-        Column::Update,
-    );
+    ignored(page, Scope::Broker, Column::Update);
     page.push_str(
         "Keys that Kafka 4 dropped (`zookeeper.*`, `password.encoder.*`, \
          `inter.broker.protocol.version`, `log.message.format.version` and so on) are ignored with \
@@ -99,8 +94,25 @@ fn others(page: &mut String) {
     ] {
         let acted = keys(scope, Treatment::Acted);
         section(page, &format!("### {title}: in force"), note, acted, Column::None);
-        let known = keys(scope, Treatment::Known);
-        section(page, &format!("### {title}: known, without effect yet"), "", known, Column::None);
+        ignored(page, scope, Column::None);
+    }
+}
+
+/// Writes the sections of the keys that are accepted and ignored.
+fn ignored(page: &mut String, scope: Scope, column: Column) {
+    for (treatment, title, introduction) in [
+        (
+            Treatment::NotApplicable,
+            "### Not applicable",
+            "These keys tune parts of Kafka's implementation that Barnabas does not have.",
+        ),
+        (
+            Treatment::NotImplemented,
+            "### Not implemented yet",
+            "These keys belong to features that Barnabas does not have yet.",
+        ),
+    ] {
+        section(page, title, introduction, keys(scope, treatment), column);
     }
 }
 
@@ -150,7 +162,11 @@ fn row(key: &ConfigKey, column: Column) -> String {
         Column::None => String::new(),
     };
     let [values, doc] = [allowed(key).as_str(), key.doc].map(|text| text.replace('|', "\\|"));
-    format!("| `{}` | {default} |{more} {values} | {doc} |\n", key.name)
+    let reason = match key.reason {
+        "" => String::new(),
+        reason => format!(" **Reason:** {reason}"),
+    };
+    format!("| `{}` | {default} |{more} {values} | {doc}{reason} |\n", key.name)
 }
 
 #[test]

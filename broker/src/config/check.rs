@@ -1,10 +1,12 @@
 //! Judging the given settings: each against its row of the table, then against each other.
 
+use std::collections::BTreeMap;
+
 use super::error::{ConfigError, Place};
 use super::hint;
 use super::reader::per_ip_overrides;
-use super::settings::{Layers, Origin, Setting, Settings, broker_key};
-use super::table::{self, ConfigKey, OWN_PREFIX, Scope, Treatment};
+use super::settings::{Layers, Setting, Settings, broker_key};
+use super::table::{self, ConfigKey, OWN_PREFIX, Scope};
 use super::value::{self, Value, split_list};
 
 /// Checks every given setting by itself.
@@ -12,7 +14,7 @@ use super::value::{self, Value, split_list};
 /// # Errors
 /// A value its key does not take, and a protecting key that would take effect.
 pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-    let mut without_effect = Vec::new();
+    let mut ignored: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, setting) in settings {
         let Some(key) = broker_key(name) else {
             warnings.push(unknown(name, setting));
@@ -20,19 +22,13 @@ pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Resul
         };
         let value = value::parse(key, name, &setting.value)
             .map_err(|invalid| ConfigError::value(name, Some(setting), invalid))?;
-        match key.treatment {
-            Treatment::Acted => {}
-            Treatment::Known if setting.origin == Origin::BuiltIn => {}
-            Treatment::Known => without_effect.push(name.as_str()),
-            Treatment::Protects => protects(name, key, setting, &value)?,
+        protects(name, key, setting, &value)?;
+        if let Some(label) = key.treatment.ignored_label() {
+            ignored.entry((label, key.reason)).or_default().push(name);
         }
     }
-    if !without_effect.is_empty() {
-        let (names, verb) = (
-            without_effect.join(", "),
-            if without_effect.len() == 1 { "is known but has" } else { "are known but have" },
-        );
-        warnings.push(format!("{names} {verb} no effect yet"));
+    for ((label, reason), names) in ignored {
+        warnings.push(format!("Ignoring {} ({label}): {reason}", names.join(", ")));
     }
     Ok(())
 }

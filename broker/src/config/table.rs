@@ -14,6 +14,7 @@ mod network;
 mod observe;
 mod own;
 mod quotas;
+mod reasons;
 mod remote;
 mod replication;
 mod row;

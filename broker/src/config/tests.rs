@@ -70,7 +70,10 @@ fn kafkas_own_example_file_is_accepted() {
     assert_eq!(loaded.config.listeners.controller.len(), 1);
     assert_eq!(loaded.config.listeners.advertised[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!(loaded.warnings.len(), 1, "{:?}", loaded.warnings);
-    assert!(loaded.warnings[0].ends_with("are known but have no effect yet"));
+    assert!(
+        loaded.warnings[0]
+            .starts_with("Ignoring num.io.threads, num.network.threads (not applicable)")
+    );
 }
 
 #[test]
@@ -272,7 +275,7 @@ fn protecting_keys_at_their_harmless_values_start() {
 #[test]
 fn warnings_name_typos_dropped_keys_and_duplicates() {
     let text = "num.partitons=3\nzookeeper.connect=z:2181\nlog.dirs=/a\nlog.dirs=/b\n\
-        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a";
+        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1";
     let warnings = load(text).unwrap().warnings;
     assert_eq!(
         warnings,
@@ -281,7 +284,8 @@ fn warnings_name_typos_dropped_keys_and_duplicates() {
             "server.properties:5: com.example.key is unknown",
             "server.properties:1: num.partitons is unknown; did you mean num.partitions?",
             "server.properties:2: zookeeper.connect is ignored: Kafka 4 dropped it with ZooKeeper",
-            "num.io.threads is known but has no effect yet",
+            "Ignoring num.io.threads (not applicable): Barnabas runs one worker thread per CPU core instead of separate thread pools.",
+            "Ignoring remote.log.reader.threads (not implemented yet): Barnabas has no tiered storage yet.",
             "server.properties:7: super.users has no effect without authorizer.class.name: everybody may do everything",
         ]
     );

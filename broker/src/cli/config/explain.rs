@@ -42,6 +42,8 @@ struct Explained {
     change: &'static str,
     /// Whether it does anything here.
     has_effect: bool,
+    /// Why the key is ignored, if it is.
+    ignored: Option<String>,
 }
 
 impl ExplainArgs {
@@ -97,6 +99,7 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
             .collect(),
         change,
         has_effect: key.treatment == Treatment::Acted,
+        ignored: key.treatment.ignored_label().map(|label| format!("{label}: {}", key.reason)),
     }
 }
 
@@ -182,8 +185,10 @@ impl Explained {
             line("topics", &format!("say otherwise with {}", self.overridden_by.join(", ")));
         }
         line("changes", self.change);
-        if !self.has_effect {
-            line("but", "it has no effect here yet");
+        if let Some(reason) = &self.ignored {
+            line("ignored", reason);
+        } else if !self.has_effect {
+            line("refused", "the broker does not start with a value that it cannot honour");
         }
     }
 }
@@ -209,5 +214,15 @@ mod tests {
         assert_eq!(within("share.delivery.count.limit"), bounds);
         assert_eq!(within("streams.num.standby.replicas"), ["group.streams.max.standby.replicas"]);
         assert!(within("share.isolation.level").is_empty());
+    }
+
+    #[test]
+    fn an_ignored_key_shows_the_reason() {
+        let key = find(Scope::Broker, "num.io.threads").unwrap();
+        let text = vec![explain(Scope::Broker, key)].text();
+        assert!(
+            text.contains("ignored  not applicable: Barnabas runs one worker thread"),
+            "{text}"
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Identity of the node and the metadata quorum.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, string};
 
 #[rustfmt::skip]
@@ -19,24 +20,30 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("controller.listener.names").required().valid(Valid::NonEmptyList).acted(
         "Listeners that carry the traffic of the metadata quorum. Clients are not served there."),
     long("controller.performance.always.log.threshold.ms").default("2000").min(0)
-        .internal().known("Controller events that take longer than this are logged one by one."),
-    long("controller.performance.sample.period.ms").default("60000").min(100).internal().known(
+        .internal().not_applicable(reasons::CONTROLLER_EVENTS,
+        "Controller events that take longer than this are logged one by one."),
+    long("controller.performance.sample.period.ms").default("60000").min(100).internal()
+        .not_applicable(reasons::CONTROLLER_EVENTS,
         "How often the controller logs a summary of slow events."),
-    int("controller.quorum.append.linger.ms").default("25").min(0).known(
+    int("controller.quorum.append.linger.ms").default("25").min(0)
+        .not_applicable(reasons::RAFT_LINGER,
         "How long a quorum leader collects records before it writes them."),
     boolean("controller.quorum.auto.join.enable").default("false").acted(
         "Whether a controller that is not a voter adds itself to the voters when it starts."),
     list("controller.quorum.bootstrap.servers").default("").acted(
         "Where to find the metadata quorum, as host:port, if its voters are not listed."),
-    int("controller.quorum.election.backoff.max.ms").default("1000").min(0).known(
+    int("controller.quorum.election.backoff.max.ms").default("1000").min(0)
+        .not_applicable(reasons::RAFT_BACKOFF,
         "Longest wait before another election after one without a winner."),
     int("controller.quorum.election.timeout.ms").default("1000").min(0).acted(
         "How long a candidate waits for a majority before it starts another election. Raft has \
          one timeout for followers and candidates, so the longer of this and \
          controller.quorum.fetch.timeout.ms applies to both."),
-    int("controller.quorum.fetch.max.bytes").default("1048576").min(1).known(
+    int("controller.quorum.fetch.max.bytes").default("1048576").min(1)
+        .not_applicable(reasons::RAFT_FETCH,
         "Most bytes of metadata records in one fetch of a voter."),
-    int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").min(1).known(
+    int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").min(1)
+        .not_applicable(reasons::RAFT_FETCH,
         "Most bytes of a metadata snapshot in one fetch."),
     int("controller.quorum.fetch.timeout.ms").default("2000").min(0).acted(
         "A voter starts an election after one to two times this long without a message from the \
@@ -46,7 +53,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long a node waits for the response to a raft message or a metadata fetch before it \
          reconnects. The timeout is at least 1000, and at least an explicit \
          controller.quorum.fetch.timeout.ms."),
-    int("controller.quorum.retry.backoff.ms").default("20").min(0).known(
+    int("controller.quorum.retry.backoff.ms").default("20").min(0)
+        .not_applicable(reasons::RAFT_BACKOFF,
         "Wait before a failed request between voters is sent again."),
     list("controller.quorum.voters").default("").acted(
         "The voters of the metadata quorum, as id@host:port. One node is its own only voter."),
@@ -55,36 +63,45 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("initial.broker.registration.timeout.ms").default("60000").acted(
         "A starting broker exits if it cannot register with the controller within this time. \
          Unless this key is set, it waits for a controller indefinitely."),
-    long("internal.metadata.delete.delay.millis").default("60000").internal().known(
+    long("internal.metadata.delete.delay.millis").default("60000").internal()
+        .not_applicable(reasons::METADATA_SEGMENTS,
         "How long old metadata segments stay on disk after they were given up."),
-    int("internal.metadata.log.segment.bytes").internal().known(
+    int("internal.metadata.log.segment.bytes").internal().not_applicable(reasons::METADATA_SEGMENTS,
         "Segment size of the metadata log, for tests."),
-    int("internal.metadata.max.batch.size.in.bytes").default("8388608").internal().known(
+    int("internal.metadata.max.batch.size.in.bytes").default("8388608").internal()
+        .not_applicable(reasons::METADATA_SEGMENTS,
         "Largest batch of metadata records."),
     string("metadata.log.dir").acted(
         "Where the metadata lies. Without it, the first of the log directories."),
     long("metadata.log.max.record.bytes.between.snapshots").default("20971520").min(1).acted(
         "A metadata snapshot is written after this many bytes of new metadata; after 1 MiB \
          unless this is set."),
-    long("metadata.log.max.snapshot.interval.ms").default("3600000").min(0).known(
-        "A metadata snapshot is written at the latest after this time if there is new metadata. \
-         Here only bytes count."),
-    int("metadata.log.segment.bytes").default("1073741824").min(8_388_608).known(
+    long("metadata.log.max.snapshot.interval.ms").default("3600000").min(0)
+        .not_applicable(reasons::SNAPSHOT_INTERVAL,
+        "The longest time between two metadata snapshots while the metadata changes."),
+    int("metadata.log.segment.bytes").default("1073741824").min(8_388_608)
+        .not_applicable(reasons::METADATA_SEGMENTS,
         "Largest size of a segment of Kafka's metadata log."),
-    long("metadata.log.segment.ms").default("604800000").known(
+    long("metadata.log.segment.ms").default("604800000").not_applicable(reasons::METADATA_SEGMENTS,
         "Age at which a segment of Kafka's metadata log is rolled."),
-    int("metadata.max.idle.interval.ms").default("500").min(0).known(
+    int("metadata.max.idle.interval.ms").default("500").min(0).not_applicable(reasons::IDLE_RECORDS,
         "How often an idle controller writes a record that says so."),
-    long("metadata.max.retention.bytes").default("104857600").known(
+    long("metadata.max.retention.bytes").default("104857600")
+        .not_applicable(reasons::METADATA_SEGMENTS,
         "Bytes of old metadata that are kept."),
-    long("metadata.max.retention.ms").default("604800000").known("How long old metadata is kept."),
+    long("metadata.max.retention.ms").default("604800000")
+        .not_applicable(reasons::METADATA_SEGMENTS,
+        "How long old metadata is kept."),
     int("node.id").required().min(0).acted("The number of this node in the cluster."),
     list("process.roles").required().one_of(&["broker", "controller"]).acted(
         "What this node is: broker, controller, or both."),
-    long("server.max.startup.time.ms").default("9223372036854775807").min(0).internal().known(
+    long("server.max.startup.time.ms").default("9223372036854775807").min(0).internal()
+        .not_applicable(reasons::KAFKA_TESTING,
         "A server that takes longer to start stops."),
-    boolean("unstable.api.versions.enable").default("false").internal().known(
+    boolean("unstable.api.versions.enable").default("false").internal()
+        .not_applicable(reasons::KAFKA_TESTING,
         "Whether unreleased API versions are served."),
-    boolean("unstable.feature.versions.enable").default("false").internal().known(
+    boolean("unstable.feature.versions.enable").default("false").internal()
+        .not_applicable(reasons::KAFKA_TESTING,
         "Whether unreleased feature versions may be used."),
 ];

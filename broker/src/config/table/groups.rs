@@ -1,5 +1,6 @@
 //! Groups of the classic and of the consumer protocol, and committed offsets.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, short, string};
 
 #[rustfmt::skip]
@@ -7,7 +8,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.consumer.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
         "Shortest time between two assignments of a consumer group. As long as it is 1000, nobody waits for that."),
     boolean("group.consumer.assignor.offload.enable").default("true").cluster_wide()
-        .internal().known(
+        .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of consumer groups are computed on a thread of their own."),
     list("group.consumer.assignors").default("uniform,range").valid(Valid::NonEmptyList).acted(
         "Assignors of the consumer protocol; the first is the default."),
@@ -32,20 +33,24 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.consumer.min.session.timeout.ms").default("45000").min(1).acted(
         "Smallest session timeout that a consumer group may be configured with."),
     int("group.consumer.regex.refresh.interval.ms").default("600000").min(10000)
-        .internal().known("How often subscriptions by pattern are matched against new topics."),
+        .internal().not_applicable(reasons::REGEX_REFRESH,
+        "How often subscriptions by pattern are matched against new topics."),
     int("group.consumer.session.timeout.ms").default("45000").min(1).acted(
         "A member of the consumer protocol that is not heard of for this long is removed."),
-    int("group.coordinator.append.linger.ms").default("-1").min(-1).known(
+    int("group.coordinator.append.linger.ms").default("-1").min(-1)
+        .not_applicable(reasons::COORDINATOR_LINGER,
         "How long the group coordinator collects records before it writes them; -1 adapts."),
-    int("group.coordinator.background.threads").default("2").min(1).known(
+    int("group.coordinator.background.threads").default("2").min(1).not_applicable(reasons::THREADS,
         "Threads for the background work of the group coordinator."),
     int("group.coordinator.cached.buffer.max.bytes").default("1048588").min(524_288)
-        .cluster_wide().known("Largest write buffer the group coordinator keeps for later use."),
+        .cluster_wide().not_applicable(reasons::COORDINATOR_BUFFER,
+        "Largest write buffer the group coordinator keeps for later use."),
     list("group.coordinator.rebalance.protocols").default("classic,consumer,streams")
         .one_of(&["consumer", "classic", "share", "streams"]).acted(
         "The enabled group protocols. Requests of a disabled one fail with UNSUPPORTED_VERSION. \
          classic is required, and share groups depend only on the feature share.version."),
-    int("group.coordinator.threads").default("4").min(1).known("Threads of the group coordinator."),
+    int("group.coordinator.threads").default("4").min(1).not_applicable(reasons::THREADS,
+        "Threads of the group coordinator."),
     int("group.initial.rebalance.delay.ms").default("3000").acted(
         "How long the first rebalance of an empty group waits for more members."),
     int("group.max.session.timeout.ms").default("1800000").acted(

@@ -1,23 +1,25 @@
 //! Where partition logs lie, and the cluster-wide defaults of the topic keys.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, double, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
-    int("background.threads").default("10").min(1).cluster_wide().known(
-        "Threads for background work of Kafka's kind."),
+    int("background.threads").default("10").min(1).cluster_wide().not_applicable(reasons::THREADS,
+        "The number of threads for background tasks."),
     int("compression.gzip.level").default("-1").valid(Valid::GzipLevel).cluster_wide().acted(
         "Compression level where the broker itself compresses with gzip; -1 is the codec's \
          default."),
-    int("compression.lz4.level").default("9").range(1, 17).cluster_wide().known(
-        "Compression level where the broker itself compresses with lz4. Here there is one level."),
+    int("compression.lz4.level").default("9").range(1, 17).cluster_wide()
+        .not_applicable(reasons::LZ4_LEVEL,
+        "The compression level when the broker compresses with lz4."),
     string("compression.type").default("producer")
         .one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])
         .cluster_wide().acted(
         "How batches are kept: producer keeps them as they come, any other value recompresses."),
     int("compression.zstd.level").default("3").range(-131_072, 22).cluster_wide().acted(
         "Compression level where the broker itself compresses with zstd."),
-    list("cordoned.log.dirs").default("").per_broker().known(
+    list("cordoned.log.dirs").default("").per_broker().not_implemented(reasons::DIRECTORY_MOVES,
         "Log directories that get no new partitions."),
     long("log.cleaner.backoff.ms").default("15000").min(0).cluster_wide().acted(
         "How long a cleaner with nothing to clean waits."),
@@ -48,7 +50,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
          record of each key. Both may be given; an empty list keeps everything."),
     list("log.dir").default("/tmp/kafka-logs").valid(Valid::NonEmptyList).acted(
         "A directory for logs; log.dirs goes before it."),
-    long("log.dir.failure.timeout.ms").default("30000").min(1).known(
+    long("log.dir.failure.timeout.ms").default("30000").min(1)
+        .not_applicable(reasons::DIRECTORY_FAILURE,
         "A broker that cannot report a failed log directory for this long stops."),
     list("log.dirs").valid(Valid::NonEmptyList).acted(
         "Directories that hold the logs. Without it, log.dir."),
@@ -67,7 +70,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Bytes of records for each entry of an offset index."),
     int("log.index.size.max.bytes").default("10485760").min(4).cluster_wide().acted(
         "Largest size of an index file."),
-    long("log.initial.task.delay.ms").default("30000").min(0).internal().known(
+    long("log.initial.task.delay.ms").default("30000").min(0).internal()
+        .not_applicable(reasons::LOG_TASK_DELAY,
         "How long background work on logs waits after the start."),
     long("log.message.timestamp.after.max.ms").default("3600000").min(0).cluster_wide().acted(
         "How far a record's timestamp may lie after the broker's clock."),
@@ -77,7 +81,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .one_of(&["CreateTime", "LogAppendTime"]).cluster_wide().acted(
         "Whose timestamp a record carries: CreateTime is the producer's, LogAppendTime the \
          broker's."),
-    boolean("log.preallocate").default("false").cluster_wide().known(
+    boolean("log.preallocate").default("false").cluster_wide().not_applicable(reasons::PREALLOCATE,
         "Whether the file of a new segment gets its full size at once."),
     long("log.retention.bytes").default("-1").cluster_wide().acted(
         "Largest size of a partition's log before old segments are deleted; -1 has no limit."),
@@ -110,6 +114,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Largest record batch that is accepted, as it is sent."),
     int("num.recovery.threads.per.data.dir").default("2").min(1).cluster_wide().acted(
         "Threads that open and recover the logs of one directory at the start."),
-    int("num.replica.alter.log.dirs.threads").known(
+    int("num.replica.alter.log.dirs.threads").not_implemented(reasons::DIRECTORY_MOVES,
         "Threads that move replicas between log directories."),
 ];

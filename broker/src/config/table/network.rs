@@ -1,5 +1,6 @@
 //! Listeners, connections and request limits.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, int, list, long, string};
 
 #[rustfmt::skip]
@@ -41,14 +42,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Most incremental fetch sessions that are remembered."),
     int("max.request.partition.size.limit").default("2000").min(1).acted(
         "Most partitions in the answer to one DescribeTopicPartitions."),
-    int("num.io.threads").default("8").min(1).cluster_wide().known(
-        "Request handler threads of Kafka's kind. Here the runtime has a thread for each core."),
-    int("num.network.threads").default("3").min(1).cluster_wide().known(
-        "Network threads of Kafka's kind. Here the runtime has a thread for each core."),
+    int("num.io.threads").default("8").min(1).cluster_wide().not_applicable(reasons::THREADS,
+        "The number of request handler threads."),
+    int("num.network.threads").default("3").min(1).cluster_wide().not_applicable(reasons::THREADS,
+        "The number of network threads."),
     long("queued.max.request.bytes").default("-1").acted(
         "Most bytes of requests that are held in memory before no more are read; -1 leaves it \
          to the memory there is."),
-    int("queued.max.requests").default("500").min(1).known(
+    int("queued.max.requests").default("500").min(1).not_applicable(reasons::REQUEST_QUEUE,
         "Most requests that wait in Kafka's request queue."),
     int("request.timeout.ms").default("30000").acted(
         "How long a coordinator or a partition leader waits for the response of another broker \

@@ -1,5 +1,6 @@
 //! Metrics, client telemetry and config providers.
 
+use super::reasons;
 use super::row::{ConfigKey, int, list, long, string};
 
 #[rustfmt::skip]
@@ -7,17 +8,19 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("config.providers").default("").cluster_wide().acted(
         "Names of providers for ${provider:path:key} references in values; each needs \
          config.providers.NAME.class."),
-    int("kafka.metrics.polling.interval.secs").default("10").min(1).known(
+    int("kafka.metrics.polling.interval.secs").default("10").min(1)
+        .not_applicable(reasons::JAVA_METRICS,
         "How often Kafka's metrics reporters poll."),
-    list("kafka.metrics.reporters").default("").known("Classes of Kafka's old metrics reporters."),
+    list("kafka.metrics.reporters").default("").not_applicable(reasons::JAVA_METRICS,
+        "Classes of Kafka's old metrics reporters."),
     list("metric.reporters").default("org.apache.kafka.common.metrics.JmxReporter")
-        .cluster_wide().known(
-        "Classes that report metrics. Metrics are served by barnabas.http.listeners here."),
-    int("metrics.num.samples").default("2").min(1).known(
+        .cluster_wide().not_applicable(reasons::JAVA_METRICS,
+        "Java classes that report metrics."),
+    int("metrics.num.samples").default("2").min(1).not_applicable(reasons::JAVA_METRICS,
         "Samples over which Kafka's metrics are computed."),
-    string("metrics.recording.level").default("INFO").known(
+    string("metrics.recording.level").default("INFO").not_applicable(reasons::JAVA_METRICS,
         "The finest level of metrics that Kafka records."),
-    long("metrics.sample.window.ms").default("30000").min(1).known(
+    long("metrics.sample.window.ms").default("30000").min(1).not_applicable(reasons::JAVA_METRICS,
         "Length of one sample of Kafka's metrics."),
     int("telemetry.max.bytes").default("1048576").min(1).acted(
         "Largest metrics message that a client may push."),

@@ -1,5 +1,6 @@
 //! Replication, fetching and automatic topic creation.
 
+use super::reasons;
 use super::row::{ConfigKey, boolean, int, long, string};
 
 #[rustfmt::skip]
@@ -10,12 +11,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Whether leadership is moved back to the preferred replicas from time to time."),
     int("default.replication.factor").default("1").acted(
         "Replicas of a topic that is created without saying how many."),
-    int("delete.records.purgatory.purge.interval.requests").default("1").known(
+    int("delete.records.purgatory.purge.interval.requests").default("1")
+        .not_applicable(reasons::PURGATORY,
         "How many finished DeleteRecords requests Kafka keeps before it sweeps them."),
     boolean("delete.topic.enable").default("true").acted("Whether topics may be deleted."),
     int("fetch.max.bytes").default("57671680").min(1024).acted(
         "Most bytes of records in the answer to one Fetch."),
-    int("fetch.purgatory.purge.interval.requests").default("1000").known(
+    int("fetch.purgatory.purge.interval.requests").default("1000")
+        .not_applicable(reasons::PURGATORY,
         "How many finished waiting Fetch requests Kafka keeps before it sweeps them."),
     long("leader.imbalance.check.interval.seconds").default("300").min(1).acted(
         "How often the controller looks for leaders that should move back to their preferred \
@@ -27,7 +30,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("num.replica.fetchers").default("1").min(1).cluster_wide().acted(
         "Connections over which a broker fetches from each other one; replicas that are not in sync \
          have as many of their own."),
-    int("producer.purgatory.purge.interval.requests").default("1000").known(
+    int("producer.purgatory.purge.interval.requests").default("1000")
+        .not_applicable(reasons::PURGATORY,
         "How many finished waiting Produce requests Kafka keeps before it sweeps them."),
     int("replica.fetch.backoff.ms").default("1000").min(0).acted(
         "Longest wait of a follower after failed fetches; the first ones are shorter."),
@@ -52,6 +56,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long a leader may be late with the answer to a follower's fetch."),
     boolean("unclean.leader.election.enable").default("false").cluster_wide().acted(
         "Whether a replica that is not in sync may become leader, at the price of lost records."),
-    long("unclean.leader.election.interval.ms").default("300000").min(1).internal().known(
+    long("unclean.leader.election.interval.ms").default("300000").min(1).internal()
+        .not_applicable(reasons::UNCLEAN_INTERVAL,
         "How often partitions without a leader are tried for an unclean election."),
 ];

@@ -1,8 +1,8 @@
 //! The shape of one row of the config table, and the small words the rows are written in.
 //!
 //! A row is a chain of `const` calls that starts with the key's type (`int("node.id")`) and ends
-//! with what we do about the key (`.acted("...")`, `.known("...")`, `.protects("...")`), each with
-//! the sentence that `DescribeConfigs` shows as documentation.
+//! with what we do about the key (`.acted`, `.not_applicable`, `.not_implemented` or `.protects`), each
+//! with the sentence that `DescribeConfigs` shows as documentation.
 
 /// A key's data type, by Kafka's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,10 +101,23 @@ impl UpdateMode {
 pub enum Treatment {
     /// The value has the effect that Kafka's documentation promises.
     Acted,
-    /// Accepted, checked and shown, without effect yet; setting it is warned of once.
-    Known,
+    /// The key tunes something that only Kafka's implementation has. Setting it logs a warning.
+    NotApplicable,
+    /// The key belongs to a feature that Barnabas does not have yet. Setting it logs a warning.
+    NotImplemented,
     /// It protects something and is not there yet: the start is refused when it takes effect.
     Protects,
+}
+
+impl Treatment {
+    /// Returns the label of a key that is accepted and ignored, or `None` for any other key.
+    pub fn ignored_label(self) -> Option<&'static str> {
+        match self {
+            Self::NotApplicable => Some("not applicable"),
+            Self::NotImplemented => Some("not implemented yet"),
+            Self::Acted | Self::Protects => None,
+        }
+    }
 }
 
 /// One configuration key.
@@ -123,6 +136,8 @@ pub struct ConfigKey {
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
     pub treatment: Treatment,
+    /// Why the key is ignored. It is empty unless the key is not applicable or not implemented.
+    pub reason: &'static str,
     /// For [`Treatment::Protects`]: the values besides the default that name what Barnabas does anyway.
     pub equivalents: &'static [&'static str],
     pub doc: &'static str,
@@ -180,7 +195,8 @@ impl ConfigKey {
             update: UpdateMode::ReadOnly,
             broker_defaults: &[],
             internal: false,
-            treatment: Treatment::Known,
+            treatment: Treatment::NotImplemented,
+            reason: "",
             equivalents: &[],
             doc: "",
         }
@@ -230,8 +246,16 @@ impl ConfigKey {
     pub(super) const fn acted(self, doc: &'static str) -> Self {
         self.treated(Treatment::Acted, doc)
     }
+    pub(super) const fn not_applicable(mut self, reason: &'static str, doc: &'static str) -> Self {
+        self.reason = reason;
+        self.treated(Treatment::NotApplicable, doc)
+    }
+    pub(super) const fn not_implemented(mut self, reason: &'static str, doc: &'static str) -> Self {
+        self.reason = reason;
+        self.treated(Treatment::NotImplemented, doc)
+    }
     pub(super) const fn known(self, doc: &'static str) -> Self {
-        self.treated(Treatment::Known, doc)
+        self.treated(Treatment::NotImplemented, doc)
     }
     pub(super) const fn protects(self, doc: &'static str) -> Self {
         self.treated(Treatment::Protects, doc)

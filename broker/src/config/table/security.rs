@@ -1,5 +1,6 @@
 //! Authentication, authorisation, TLS and pluggable policies.
 
+use super::reasons;
 use super::row::{
     ConfigKey, Valid, boolean, class, double, int, list, long, password, short, string,
 };
@@ -27,41 +28,53 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
         .per_broker().protects(
         "The class that turns an authenticated connection into a principal."),
-    class("sasl.client.callback.handler.class").known(
+    class("sasl.client.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
         "The class that answers SASL callbacks of broker-to-broker connections."),
     list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().acted(
         "SASL mechanisms that clients may use."),
     password("sasl.jaas.config").per_broker().acted(
         "Login settings of a SASL mechanism, in JAAS form. For listeners only with their prefix, as \
          listener.name.LISTENER.MECHANISM.sasl.jaas.config."),
-    string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker().known(
+    string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker()
+        .not_implemented(reasons::KERBEROS,
         "Path of the kinit command."),
-    long("sasl.kerberos.min.time.before.relogin").default("60000").per_broker().known(
+    long("sasl.kerberos.min.time.before.relogin").default("60000").per_broker()
+        .not_implemented(reasons::KERBEROS,
         "Shortest time between two Kerberos logins."),
-    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker().known(
+    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker()
+        .not_implemented(reasons::KERBEROS,
         "Rules from Kerberos principals to short names."),
-    string("sasl.kerberos.service.name").per_broker().known("The Kerberos name of the broker."),
-    double("sasl.kerberos.ticket.renew.jitter").default("0.05").per_broker().known(
+    string("sasl.kerberos.service.name").per_broker().not_implemented(reasons::KERBEROS,
+        "The Kerberos name of the broker."),
+    double("sasl.kerberos.ticket.renew.jitter").default("0.05").per_broker()
+        .not_implemented(reasons::KERBEROS,
         "Random part of the Kerberos renewal time."),
-    double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker().known(
+    double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker()
+        .not_implemented(reasons::KERBEROS,
         "Share of a ticket's life after which it is renewed."),
-    class("sasl.login.callback.handler.class").known(
+    class("sasl.login.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
         "The class that answers SASL login callbacks."),
-    class("sasl.login.class").known("The class that logs in."),
-    int("sasl.login.connect.timeout.ms").known(
+    class("sasl.login.class").not_applicable(reasons::JAVA_LOGIN,
+        "The class that logs in."),
+    int("sasl.login.connect.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
         "Connect timeout towards an external identity provider."),
-    int("sasl.login.read.timeout.ms").known("Read timeout towards an external identity provider."),
-    short("sasl.login.refresh.buffer.seconds").default("300").per_broker().known(
+    int("sasl.login.read.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
+        "Read timeout towards an external identity provider."),
+    short("sasl.login.refresh.buffer.seconds").default("300").per_broker()
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Time before expiry at which a login is refreshed at the latest."),
-    short("sasl.login.refresh.min.period.seconds").default("60").per_broker().known(
+    short("sasl.login.refresh.min.period.seconds").default("60").per_broker()
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Shortest wait before a login is refreshed."),
-    double("sasl.login.refresh.window.factor").default("0.8").per_broker().known(
+    double("sasl.login.refresh.window.factor").default("0.8").per_broker()
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Share of a credential's life after which it is refreshed."),
-    double("sasl.login.refresh.window.jitter").default("0.05").per_broker().known(
+    double("sasl.login.refresh.window.jitter").default("0.05").per_broker()
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Random part of the refresh time."),
-    long("sasl.login.retry.backoff.max.ms").default("10000").known(
+    long("sasl.login.retry.backoff.max.ms").default("10000").not_implemented(reasons::OAUTH_CLIENT,
         "Longest wait between login attempts at an identity provider."),
-    long("sasl.login.retry.backoff.ms").default("100").known(
+    long("sasl.login.retry.backoff.ms").default("100").not_implemented(reasons::OAUTH_CLIENT,
         "First wait between login attempts at an identity provider."),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").acted(
         "SASL mechanism towards controllers."),
@@ -72,29 +85,36 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").acted(
         "Whether tokens are accepted without checking who issued them."),
     string("sasl.oauthbearer.assertion.algorithm").default("RS256")
-        .valid(Valid::OneOfIgnoreCase(&["ES256", "RS256"])).known(
+        .valid(Valid::OneOfIgnoreCase(&["ES256", "RS256"])).not_implemented(reasons::OAUTH_CLIENT,
         "Signature algorithm of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.claim.aud").known(
+    string("sasl.oauthbearer.assertion.claim.aud").not_implemented(reasons::OAUTH_CLIENT,
         "Audience claim of the OAuth client assertion."),
-    int("sasl.oauthbearer.assertion.claim.exp.seconds").default("300").range(0, 86400).known(
+    int("sasl.oauthbearer.assertion.claim.exp.seconds").default("300").range(0, 86400)
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Life of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.claim.iss").known(
+    string("sasl.oauthbearer.assertion.claim.iss").not_implemented(reasons::OAUTH_CLIENT,
         "Issuer claim of the OAuth client assertion."),
-    boolean("sasl.oauthbearer.assertion.claim.jti.include").default("false").known(
+    boolean("sasl.oauthbearer.assertion.claim.jti.include").default("false")
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Whether the OAuth client assertion carries a unique id."),
-    int("sasl.oauthbearer.assertion.claim.nbf.seconds").default("60").range(0, 3600).known(
+    int("sasl.oauthbearer.assertion.claim.nbf.seconds").default("60").range(0, 3600)
+        .not_implemented(reasons::OAUTH_CLIENT,
         "How long before its creation the OAuth client assertion is valid."),
-    string("sasl.oauthbearer.assertion.claim.sub").known(
+    string("sasl.oauthbearer.assertion.claim.sub").not_implemented(reasons::OAUTH_CLIENT,
         "Subject claim of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.file").known("A file with a ready OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.private.key.file").known(
+    string("sasl.oauthbearer.assertion.file").not_implemented(reasons::OAUTH_CLIENT,
+        "A file with a ready OAuth client assertion."),
+    string("sasl.oauthbearer.assertion.private.key.file").not_implemented(reasons::OAUTH_CLIENT,
         "A file with the key that signs the OAuth client assertion."),
-    password("sasl.oauthbearer.assertion.private.key.passphrase").known("Passphrase of that key."),
-    string("sasl.oauthbearer.assertion.template.file").known(
+    password("sasl.oauthbearer.assertion.private.key.passphrase")
+        .not_implemented(reasons::OAUTH_CLIENT,
+        "Passphrase of that key."),
+    string("sasl.oauthbearer.assertion.template.file").not_implemented(reasons::OAUTH_CLIENT,
         "A file with further claims of the OAuth client assertion."),
-    string("sasl.oauthbearer.client.credentials.client.id").known(
+    string("sasl.oauthbearer.client.credentials.client.id").not_implemented(reasons::OAUTH_CLIENT,
         "Client id of the OAuth client credentials grant."),
-    password("sasl.oauthbearer.client.credentials.client.secret").known(
+    password("sasl.oauthbearer.client.credentials.client.secret")
+        .not_implemented(reasons::OAUTH_CLIENT,
         "Client secret of the OAuth client credentials grant."),
     int("sasl.oauthbearer.clock.skew.seconds").default("30").acted(
         "Clock difference that is allowed when tokens are checked."),
@@ -110,7 +130,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("sasl.oauthbearer.jwks.endpoint.url").acted(
         "Where the keys of the identity provider are."),
     class("sasl.oauthbearer.jwt.retriever.class")
-        .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever").known(
+        .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")
+        .not_implemented(reasons::OAUTH_CLIENT,
         "The class that fetches tokens."),
     class("sasl.oauthbearer.jwt.validator.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
@@ -118,13 +139,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .protects(
         "The class that validates tokens. Only Kafka's DefaultJwtValidator and \
          BrokerJwtValidator are built in."),
-    string("sasl.oauthbearer.scope").known(
+    string("sasl.oauthbearer.scope").not_implemented(reasons::OAUTH_CLIENT,
         "Scope asked for with the OAuth client credentials grant."),
     string("sasl.oauthbearer.scope.claim.name").default("scope").acted(
         "The claim that holds the scope."),
     string("sasl.oauthbearer.sub.claim.name").default("sub").acted(
         "The claim that holds the subject."),
-    string("sasl.oauthbearer.token.endpoint.url").known("Where tokens are fetched."),
+    string("sasl.oauthbearer.token.endpoint.url").not_implemented(reasons::OAUTH_CLIENT,
+        "Where tokens are fetched."),
     class("sasl.server.callback.handler.class").acted(
         "The class that answers SASL server callbacks."),
     int("sasl.server.max.receive.size").default("524288").acted(
@@ -158,11 +180,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("ssl.keystore.type").default("JKS").per_broker().acted("Not asked: the file's bytes say whether it is JKS, PKCS12 or PEM."),
     string("ssl.principal.mapping.rules").default("DEFAULT").acted(
         "Rules from certificate names to short names."),
-    string("ssl.protocol").default("TLSv1.3").per_broker().known("TLS version that is preferred."),
+    string("ssl.protocol").default("TLSv1.3").per_broker().not_applicable(reasons::JAVA_TLS_CONTEXT,
+        "The protocol of Java's SSLContext."),
     string("ssl.provider").per_broker().equivalent(&["SunJSSE"]).protects(
         "Java's TLS provider, which can restrict the algorithms, as in FIPS mode. SunJSSE is \
          accepted."),
-    string("ssl.secure.random.implementation").per_broker().known(
+    string("ssl.secure.random.implementation").per_broker().not_applicable(reasons::JAVA_RANDOM,
         "Java's random number generator."),
     string("ssl.trustmanager.algorithm").default("PKIX").per_broker()
         .equivalent(&["SunPKIX", "SunX509", "X509"]).protects(

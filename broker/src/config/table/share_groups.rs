@@ -1,5 +1,6 @@
 //! Share groups (KIP-932), streams groups (KIP-1071) and the share coordinator.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, class, int, list, long, short, string};
 
 #[rustfmt::skip]
@@ -12,7 +13,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.share.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
         "Shortest time between two assignments of a share group. As long as it is 1000, nobody waits for that."),
     boolean("group.share.assignor.offload.enable").default("true").cluster_wide()
-        .internal().known(
+        .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of share groups are computed on a thread of their own."),
     list("group.share.assignors").default("simple").valid(Valid::NonEmptyList).acted(
         "The assignor of share groups. Only simple is built in; any other value prevents \
@@ -21,10 +22,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How often a record of a share group is delivered before it is given up."),
     string("group.share.dlq.manager.class.name")
         .default("org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager")
-        .internal().known("The class that writes dead letters of share groups."),
+        .internal().not_applicable(reasons::JAVA_PLUGIN,
+        "The class that writes dead letters of share groups."),
     int("group.share.heartbeat.interval.ms").default("5000").min(1).acted(
         "How often members of share groups send a heartbeat."),
-    int("group.share.initialize.retry.interval.ms").default("30000").min(1).internal().known(
+    int("group.share.initialize.retry.interval.ms").default("30000").min(1).internal()
+        .not_applicable(reasons::SHARE_INITIALIZE,
         "Wait before the state of a share group's partition is initialised again."),
     int("group.share.max.assignment.interval.ms").default("15000").min(0).acted(
         "Largest assignment interval that a share group may be configured with."),
@@ -61,17 +64,19 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Most records of one partition that a share group has under lock at a time."),
     string("group.share.persister.class.name")
         .default("org.apache.kafka.server.share.persister.DefaultStatePersister")
-        .internal().known("The class that keeps the state of share groups."),
+        .internal().not_applicable(reasons::JAVA_PLUGIN,
+        "The class that keeps the state of share groups."),
     int("group.share.record.lock.duration.ms").default("30000").range(1000, 3_600_000).acted(
         "How long a record that was handed to a member of a share group stays locked."),
     int("group.share.session.timeout.ms").default("45000").min(1).acted(
         "A member of a share group that is not heard of for this long is removed."),
-    long("group.streams.acceptable.recovery.lag").default("10000").min(0).internal().known(
+    long("group.streams.acceptable.recovery.lag").default("10000").min(0).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Lag up to which a streams task counts as caught up."),
     int("group.streams.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
         "Shortest time between two assignments of a streams group. As long as it is 1000, nobody waits for that."),
     boolean("group.streams.assignor.offload.enable").default("true").cluster_wide()
-        .internal().known(
+        .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of streams groups are computed on a thread of their own."),
     list("group.streams.assignors").default("sticky").valid(Valid::NonEmptyList).acted(
         "The assignors of streams groups. Only sticky is built in; any other value prevents \
@@ -91,7 +96,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Most members of one streams group."),
     int("group.streams.max.standby.replicas").default("2").min(0).acted(
         "Most standby replicas that a streams group may be configured with."),
-    int("group.streams.max.warmup.replicas").default("20").min(0).internal().known(
+    int("group.streams.max.warmup.replicas").default("20").min(0).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Most warm-up replicas that a streams group may be configured with."),
     int("group.streams.min.assignment.interval.ms").default("0").min(0).acted(
         "Smallest assignment interval that a streams group may be configured with."),
@@ -99,11 +105,13 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Smallest heartbeat interval that a streams group may be configured with."),
     int("group.streams.min.session.timeout.ms").default("45000").min(1).acted(
         "Smallest session timeout that a streams group may be configured with."),
-    int("group.streams.min.task.offset.interval.ms").default("15000").min(1).internal().known(
+    int("group.streams.min.task.offset.interval.ms").default("15000").min(1).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Smallest task offset interval that a streams group may be configured with."),
     int("group.streams.num.standby.replicas").default("0").min(0).acted(
         "Standby replicas of each task of a streams group."),
-    int("group.streams.num.warmup.replicas").default("2").min(0).internal().known(
+    int("group.streams.num.warmup.replicas").default("2").min(0).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Tasks of a streams group that may warm up at the same time."),
     list("group.streams.rack.aware.assignment.tags").default("").acted(
         "Client tags that every member of a streams group should set. A member that lacks one \
@@ -111,21 +119,26 @@ pub(super) const KEYS: &[ConfigKey] = &[
          place tasks by these tags."),
     int("group.streams.session.timeout.ms").default("45000").min(1).acted(
         "A member of a streams group that is not heard of for this long is removed."),
-    int("group.streams.task.offset.interval.ms").default("60000").min(1).internal().known(
+    int("group.streams.task.offset.interval.ms").default("60000").min(1).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "How often members of streams groups report the offsets of their tasks."),
-    class("group.streams.topology.description.plugin.class").known(
+    class("group.streams.topology.description.plugin.class").not_applicable(reasons::JAVA_PLUGIN,
         "A class that stores the descriptions of streams topologies."),
-    int("share.coordinator.append.linger.ms").default("-1").min(-1).known(
+    int("share.coordinator.append.linger.ms").default("-1").min(-1)
+        .not_applicable(reasons::COORDINATOR_LINGER,
         "How long the share coordinator collects records before it writes them; -1 adapts."),
     int("share.coordinator.cached.buffer.max.bytes").default("1048588").min(524_288)
-        .cluster_wide().known("Largest write buffer the share coordinator keeps for later use."),
+        .cluster_wide().not_applicable(reasons::COORDINATOR_BUFFER,
+        "Largest write buffer the share coordinator keeps for later use."),
     int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").min(1)
-        .internal().known("How often the state of idle share partitions is written as a snapshot."),
+        .internal().not_applicable(reasons::SHARE_SNAPSHOTS,
+        "How often the state of idle share partitions is written as a snapshot."),
     int("share.coordinator.load.buffer.size").default("5242880").min(1).acted(
         "The bytes that are read at a time when a partition of __share_group_state is loaded. \
          The size is 1 MiB unless this key is set."),
     int("share.coordinator.snapshot.update.records.per.snapshot").default("500")
-        .range(0, 500).known("Updates after which share state is written as a snapshot."),
+        .range(0, 500).not_applicable(reasons::SHARE_SNAPSHOTS,
+        "Updates after which share state is written as a snapshot."),
     int("share.coordinator.state.topic.compression.codec").default("0").acted(
         "The compression of __share_group_state: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 \
          (zstd). A batch that would not shrink stays uncompressed."),
@@ -134,15 +147,18 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("share.coordinator.state.topic.num.partitions").default("50").min(1).acted(
         "Partitions of the share state topic."),
     int("share.coordinator.state.topic.prune.interval.ms").default("300000").min(1)
-        .internal().known("How often the share state topic is pruned."),
+        .internal().not_applicable(reasons::SHARE_SNAPSHOTS,
+        "How often the share state topic is pruned."),
     short("share.coordinator.state.topic.replication.factor").default("3").min(1).acted(
         "Replicas of the share state topic."),
     int("share.coordinator.state.topic.segment.bytes").default("104857600").min(1).acted(
         "Segment size of the share state topic."),
-    int("share.coordinator.threads").default("1").min(1).known("Threads of the share coordinator."),
+    int("share.coordinator.threads").default("1").min(1).not_applicable(reasons::THREADS,
+        "Threads of the share coordinator."),
     int("share.coordinator.write.timeout.ms").default("5000").min(1).acted(
         "How long the share coordinator waits for a write to be replicated before it returns a \
          retriable error."),
-    int("share.fetch.purgatory.purge.interval.requests").default("1000").known(
+    int("share.fetch.purgatory.purge.interval.requests").default("1000")
+        .not_applicable(reasons::PURGATORY,
         "How many finished waiting ShareFetch requests Kafka keeps before it sweeps them."),
 ];

@@ -1,5 +1,6 @@
 //! Keys of a topic, each with the broker keys that hold its default.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, double, int, list, long, string};
 
 #[rustfmt::skip]
@@ -13,8 +14,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Compression level where the broker itself compresses with gzip; -1 is the codec's \
          default."),
     int("compression.lz4.level").default("9").range(1, 17)
-        .falls_back_to(&["compression.lz4.level"]).known(
-        "Compression level where the broker itself compresses with lz4. Here there is one level."),
+        .falls_back_to(&["compression.lz4.level"]).not_applicable(reasons::LZ4_LEVEL,
+        "The compression level when the broker compresses with lz4."),
     string("compression.type").default("producer")
         .one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])
         .falls_back_to(&["compression.type"]).acted(
@@ -48,10 +49,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .valid(Valid::ThrottledReplicas).acted(
         "Replicas whose serving of followers is throttled, as partition:broker, or * for all."),
     long("local.retention.bytes").default("-2").min(-2)
-        .falls_back_to(&["log.local.retention.bytes"]).known(
+        .falls_back_to(&["log.local.retention.bytes"]).not_implemented(reasons::TIERED_STORAGE,
         "Bytes of a tiered log that stay on this machine; -2 follows retention.bytes."),
     long("local.retention.ms").default("-2").min(-2)
-        .falls_back_to(&["log.local.retention.ms"]).known(
+        .falls_back_to(&["log.local.retention.ms"]).not_implemented(reasons::TIERED_STORAGE,
         "How long records of a tiered log stay on this machine; -2 follows retention.ms."),
     long("max.compaction.lag.ms").default("9223372036854775807").min(1)
         .falls_back_to(&["log.cleaner.max.compaction.lag.ms"]).acted(
@@ -82,19 +83,21 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A record of a compacted topic is left alone for at least this time."),
     int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"]).acted(
         "In-sync replicas a partition must have for a write with acks=all to be admitted."),
-    boolean("preallocate").default("false").falls_back_to(&["log.preallocate"]).known(
+    boolean("preallocate").default("false").falls_back_to(&["log.preallocate"])
+        .not_applicable(reasons::PREALLOCATE,
         "Whether the file of a new segment gets its full size at once."),
     long("remote.copy.lag.bytes").default("-1").min(-1)
-        .falls_back_to(&["log.remote.copy.lag.bytes"]).known(
+        .falls_back_to(&["log.remote.copy.lag.bytes"]).not_implemented(reasons::TIERED_STORAGE,
         "How many bytes a segment may lag before it must be copied to the remote tier."),
     long("remote.copy.lag.ms").default("0").min(-1)
-        .falls_back_to(&["log.remote.copy.lag.ms"]).known(
+        .falls_back_to(&["log.remote.copy.lag.ms"]).not_implemented(reasons::TIERED_STORAGE,
         "How long a segment may lag before it must be copied to the remote tier."),
-    boolean("remote.log.copy.disable").default("false").known(
+    boolean("remote.log.copy.disable").default("false").not_implemented(reasons::TIERED_STORAGE,
         "Whether copying to the remote tier is stopped and the tiered part is read-only."),
-    boolean("remote.log.delete.on.disable").default("false").known(
+    boolean("remote.log.delete.on.disable").default("false")
+        .not_implemented(reasons::TIERED_STORAGE,
         "Whether the tiered part is deleted when tiered storage is switched off."),
-    boolean("remote.storage.enable").default("false").known(
+    boolean("remote.storage.enable").default("false").not_implemented(reasons::TIERED_STORAGE,
         "Whether old segments go to the remote tier."),
     long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).acted(
         "Largest size of a partition's log before old segments are deleted; -1 has no limit."),

@@ -1,5 +1,6 @@
 //! Keys of a group and of a client-metrics subscription.
 
+use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, string};
 
 #[rustfmt::skip]
@@ -14,7 +15,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.consumer.assignment.interval.ms"]).acted(
         "Shortest time between two assignments of the group."),
     boolean("consumer.assignor.offload.enable").default("true")
-        .falls_back_to(&["group.consumer.assignor.offload.enable"]).internal().known(
+        .falls_back_to(&["group.consumer.assignor.offload.enable"]).internal()
+        .not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments are computed on a thread of their own."),
     int("consumer.heartbeat.interval.ms").default("5000").min(1)
         .falls_back_to(&["group.consumer.heartbeat.interval.ms"]).acted(
@@ -31,7 +33,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.share.assignment.interval.ms"]).acted(
         "Shortest time between two assignments of the group."),
     boolean("share.assignor.offload.enable").default("true")
-        .falls_back_to(&["group.share.assignor.offload.enable"]).internal().known(
+        .falls_back_to(&["group.share.assignor.offload.enable"]).internal()
+        .not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments are computed on a thread of their own."),
     string("share.auto.offset.reset").default("latest").valid(Valid::OffsetReset).acted(
         "Where a share group starts in a partition it has no state of."),
@@ -56,7 +59,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.share.session.timeout.ms"]).acted(
         "A member that is not heard of for this long is removed."),
     long("streams.acceptable.recovery.lag").default("10000").min(0)
-        .falls_back_to(&["group.streams.acceptable.recovery.lag"]).internal().known(
+        .falls_back_to(&["group.streams.acceptable.recovery.lag"]).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Lag up to which a task counts as caught up."),
     int("streams.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.streams.assignment.interval.ms"]).acted(
@@ -64,7 +68,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
     string("streams.assignor.name").falls_back_to(&["group.streams.assignors"]).acted(
         "The assignor of the streams group. Only sticky is accepted."),
     boolean("streams.assignor.offload.enable").default("true")
-        .falls_back_to(&["group.streams.assignor.offload.enable"]).internal().known(
+        .falls_back_to(&["group.streams.assignor.offload.enable"]).internal()
+        .not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments are computed on a thread of their own."),
     int("streams.heartbeat.interval.ms").default("5000").min(1)
         .falls_back_to(&["group.streams.heartbeat.interval.ms"]).acted(
@@ -76,7 +81,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.streams.num.standby.replicas"]).acted(
         "Standby replicas of each task."),
     int("streams.num.warmup.replicas").default("2").min(0)
-        .falls_back_to(&["group.streams.num.warmup.replicas"]).internal().known(
+        .falls_back_to(&["group.streams.num.warmup.replicas"]).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "Tasks that may warm up at the same time."),
     list("streams.rack.aware.assignment.tags").default("")
         .falls_back_to(&["group.streams.rack.aware.assignment.tags"]).acted(
@@ -87,7 +93,8 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.streams.session.timeout.ms"]).acted(
         "A member that is not heard of for this long is removed."),
     int("streams.task.offset.interval.ms").default("60000").min(1)
-        .falls_back_to(&["group.streams.task.offset.interval.ms"]).internal().known(
+        .falls_back_to(&["group.streams.task.offset.interval.ms"]).internal()
+        .not_implemented(reasons::WARMUP_TASKS,
         "How often members report the offsets of their tasks."),
 ];
 

@@ -1,5 +1,6 @@
 //! Transactions and idempotent producers.
 
+use super::reasons;
 use super::row::{ConfigKey, boolean, int, short};
 
 #[rustfmt::skip]
@@ -33,7 +34,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Replicas of the transaction state topic."),
     int("transaction.state.log.segment.bytes").default("104857600").min(1).acted(
         "Segment size of the transaction state topic."),
-    boolean("transaction.two.phase.commit.enable").default("false").known(
+    boolean("transaction.two.phase.commit.enable").default("false")
+        .not_applicable(reasons::TWO_PHASE_COMMIT,
         "Whether transactions may wait for an outside coordinator."),
     int("transactional.id.expiration.ms").default("604800000").min(1).acted(
         "How long an unused transactional id is remembered at least, where there are very many."),
