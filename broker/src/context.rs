@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
 
 use crate::config::SecurityProtocol;
-use crate::coordinator::owned::owned_str;
 use crate::dispatch::Serves;
 use crate::quota::Account;
 use crate::security::Principal;
@@ -54,10 +53,6 @@ pub struct ConnectionInfo {
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
     is_held: AtomicBool,
-    /// A static member of a group speaks here: its group is told when the connection ends.
-    is_of_static_member: AtomicBool,
-    /// Who has sent a heartbeat here last: group and member id. The group is told when the connection ends.
-    member: Mutex<Option<Box<(StrBytes, StrBytes)>>>,
     /// See [`ConnectionInfo::next_request`].
     has_more: AtomicBool,
     /// What its client uses of the broker.
@@ -114,31 +109,10 @@ impl ConnectionInfo {
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
-            is_of_static_member: AtomicBool::new(false),
-            member: Mutex::default(),
             has_more: AtomicBool::new(false),
             account: Account::default(),
             kept: OnceLock::new(),
         }
-    }
-
-    pub fn is_of_static_member(&self) -> bool {
-        self.is_of_static_member.load(Ordering::Acquire)
-    }
-
-    pub fn note_static_member(&self) {
-        self.is_of_static_member.store(true, Ordering::Release);
-    }
-
-    pub fn note_member(&self, group_id: &StrBytes, member_id: &StrBytes) {
-        let mut member = self.member.lock();
-        if member.as_deref().is_none_or(|known| known.0 != *group_id || known.1 != *member_id) {
-            *member = Some(Box::new((owned_str(group_id), owned_str(member_id))));
-        }
-    }
-
-    pub fn take_member(&self) -> Option<Box<(StrBytes, StrBytes)>> {
-        self.member.lock().take()
     }
 
     /// Who sends the requests. `User:ANONYMOUS` as long as nobody has authenticated.

@@ -16,20 +16,18 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * How long it takes until everybody in a group consumes again when a member comes, goes or dies.
+ * How long it takes until everybody in a group consumes again when a member joins or leaves.
  *
  * Three consumers with Kafka's defaults share twelve partitions that get a record every ten milliseconds. Prints a
  * line for each event: its name, the seconds until every member has read from its share of the partitions, and the
  * longest time in which nobody read from some partition.
  *
- *   Rebalance HOST:PORT TOPIC PROTOCOL ROUNDS   joins and leaves, and at last one that is killed
- *   Rebalance HOST:PORT TOPIC PROTOCOL          that one
+ *   Rebalance HOST:PORT TOPIC PROTOCOL ROUNDS
  */
 public final class Rebalance {
     private static final int PARTITIONS = 12;
     private static final int STAYING = 3;
     private static final Duration PATIENCE = Duration.ofMinutes(2);
-    private static final Duration RECENTLY = Duration.ofMillis(500);
 
     /** Who has read last from each partition, and when. */
     private static final Map<Integer, Read> reads = new ConcurrentHashMap<>();
@@ -46,10 +44,6 @@ public final class Rebalance {
         bootstrap = arguments[0];
         topic = arguments[1];
         protocol = arguments[2];
-        if (arguments.length == 3) {
-            new Member().run();
-            return;
-        }
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", bootstrap))) {
             admin.createTopics(List.of(new NewTopic(topic, PARTITIONS, (short) 1))).all().get();
         }
@@ -70,15 +64,6 @@ public final class Rebalance {
             guest.leave();
             tell(round > 0, "leaves", await(members, PARTITIONS / members.size()));
         }
-        String java = ProcessHandle.current().info().command().orElse("java");
-        Process victim = new ProcessBuilder(
-            java, "-cp", System.getProperty("java.class.path"), "Rebalance", bootstrap, topic, protocol)
-            .redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.DISCARD).start();
-        Runtime.getRuntime().addShutdownHook(new Thread(victim::destroyForcibly));
-        await(members, PARTITIONS / (STAYING + 1));
-        begin();
-        victim.destroyForcibly();
-        tell(true, "is killed", await(members, PARTITIONS / members.size()));
         Runtime.getRuntime().halt(0);
     }
 
@@ -99,10 +84,8 @@ public final class Rebalance {
     private static double await(List<Member> members, int each) throws InterruptedException {
         long deadline = System.nanoTime() + PATIENCE.toNanos();
         while (System.nanoTime() < deadline) {
-            // A partition that another process reads is not heard of any more.
-            long since = Math.max(begun, System.nanoTime() - RECENTLY.toNanos());
             boolean isWhole = members.stream().allMatch(member ->
-                reads.values().stream().filter(read -> read.by == member && read.at > since).count() == each);
+                reads.values().stream().filter(read -> read.by == member && read.at > begun).count() == each);
             if (isWhole) {
                 return (System.nanoTime() - begun) / 1e9;
             }

@@ -29,13 +29,6 @@ impl<K: Clone + Ord + Hash> Timers<K> {
         debug_assert_eq!(self.by_key.len(), self.queue.len());
     }
 
-    /// Moves a timer to an earlier time; one that is due before then, or not set, stays as it is.
-    pub fn hasten(&mut self, key: K, at_ms: i64) {
-        if self.by_key.get(&key).is_some_and(|old_ms| *old_ms > at_ms) {
-            self.set(key, at_ms);
-        }
-    }
-
     pub fn cancel(&mut self, key: &K) {
         if let Some(at_ms) = self.by_key.remove(key) {
             self.queue.remove(&(at_ms, key.clone()));

@@ -104,12 +104,6 @@ impl GroupCoordinator {
         drop(self.ask(group_id, |token| Event::Heard { token, group_id: id, member_id }));
     }
 
-    /// The connection by which a member has sent its heartbeats has ended.
-    pub fn note_gone(&self, group_id: &StrBytes, member_id: StrBytes) {
-        let id = group_id.clone();
-        drop(self.ask(group_id, |token| Event::Gone { token, group_id: id, member_id }));
-    }
-
     /// A heartbeat of the classic protocol. With `patience` ([`super::patience::of`]) it waits for news.
     pub async fn heartbeat(
         &self,

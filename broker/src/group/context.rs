@@ -48,17 +48,6 @@ impl Context<'_> {
         self.timers.set(key, self.now.ms.saturating_add(i64::from(timeout_ms.max(0))));
     }
 
-    /// The member has to be heard of within this time, if it had more.
-    pub(super) fn shorten_session(
-        &mut self,
-        group_id: &StrBytes,
-        member_id: &StrBytes,
-        timeout_ms: i64,
-    ) {
-        let key = TimerKey::Session { group: group_id.clone(), member: member_id.clone() };
-        self.timers.hasten(key, self.now.ms.saturating_add(timeout_ms));
-    }
-
     pub(super) fn renew_session(&mut self, group_id: &StrBytes, member: &Member) {
         self.set_session(group_id, &member.id, member.session_timeout_ms);
     }

@@ -90,15 +90,6 @@ pub enum Event {
         group_id: StrBytes,
         member_id: StrBytes,
     },
-    /// The connection has ended by which this member has sent its heartbeats: it has less time to show that it lives.
-    /// Static members keep theirs.
-    Gone {
-        token: Token,
-        group_id: StrBytes,
-        member_id: StrBytes,
-    },
-    /// A connection has ended by which static members have spoken: their new selves may take their places.
-    Disconnected(u64),
     StreamsHeartbeat(Token, Box<streams::heartbeat::Beat>),
     DescribeStreams(Token, Vec<StrBytes>),
     ShareHeartbeat(Token, Box<share::heartbeat::Beat>),
@@ -154,8 +145,6 @@ impl Event {
             | Event::DeleteGroups(..)
             | Event::DescribeConsumers(..)
             | Event::Heard { .. }
-            | Event::Gone { .. }
-            | Event::Disconnected(_)
             | Event::DescribeStreams(..)
             | Event::DescribeShares(..)
             | Event::ShareStates { .. }

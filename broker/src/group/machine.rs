@@ -203,11 +203,6 @@ impl StateMachine for Machine {
                 self.hear(now, &mut out, &group_id, &member_id);
                 out.reply(token, Answer::Heartbeat(heartbeat::Response::default()));
             }
-            Event::Gone { token, group_id, member_id } => {
-                self.miss(now, &mut out, &group_id, &member_id);
-                out.reply(token, Answer::Heartbeat(heartbeat::Response::default()));
-            }
-            Event::Disconnected(connection) => self.disconnected(connection),
             Event::StreamsHeartbeat(token, beat) => {
                 self.streams_heartbeat(now, &mut out, token, &beat);
             }
@@ -273,16 +268,6 @@ impl Machine {
 
     pub(super) fn offsets(&self) -> &Offsets {
         &self.offsets
-    }
-
-    fn disconnected(&mut self, connection: u64) {
-        for group in self.groups.values_mut() {
-            match group {
-                Group::Consumer(group) => group.disconnected(connection),
-                Group::Streams(group) => group.disconnected(connection),
-                Group::Classic(_) | Group::Share(_) => {}
-            }
-        }
     }
 
     fn on_timer(&mut self, now: Now, out: &mut Outcome, timer: TimerKey) {

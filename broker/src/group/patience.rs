@@ -26,16 +26,6 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Of who has none.
 pub const NONE: Option<std::future::Ready<()>> = None;
 
-/// So many heartbeats has a member missed that is not heard of again after its connection has ended ...
-const HEARTBEATS_MISSED_MAX: i64 = 3;
-/// ... and so long it has at least: the shortest session that Kafka allows unless it is told otherwise.
-const ABSENCE_MIN_MS: i64 = 6_000;
-
-/// How long a member may stay away whose connection has ended, if it beats at this interval.
-pub(super) fn absence_max_ms(interval_ms: i64) -> i64 {
-    interval_ms.saturating_mul(HEARTBEATS_MISSED_MAX).max(ABSENCE_MIN_MS)
-}
-
 /// Ends when the client of a heartbeat is to have its answer, news or not; `None`: at once.
 pub fn of(context: &RequestContext) -> Option<impl Future<Output = ()>> {
     let connection = &context.connection;

@@ -24,10 +24,6 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
         request.member_id = random_suffix();
     }
-    if request.instance_id.is_some() {
-        context.connection.note_static_member();
-    }
-    context.connection.note_member(&request.group_id, &request.member_id);
     let (viewer, patience) = (Viewer::new(context), patience::of(context));
     broker.groups().consumer_group_heartbeat(client(context), viewer, request, patience).await
 }

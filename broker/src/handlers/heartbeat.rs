@@ -7,6 +7,5 @@ use crate::context::RequestContext;
 use crate::group::patience;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    context.connection.note_member(&request.group_id, &request.member_id);
     broker.groups().heartbeat(request, patience::of(context)).await
 }

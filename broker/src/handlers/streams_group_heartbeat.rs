@@ -35,9 +35,6 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if let Err(error) = admit_topics(broker, context, topics.iter().copied()) {
         return refused(error, None);
     }
-    if request.instance_id.is_some() {
-        context.connection.note_static_member();
-    }
     let (client, connection) = (client(context), context.connection.id);
     let answer = broker.groups().streams_group_heartbeat(client, connection, request).await;
     let StreamsAnswer { mut response, missing } = answer;

@@ -6,6 +6,5 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    context.connection.note_member(&request.group_id, &request.member_id);
     broker.groups().sync_group(context.api_version, request).await
 }

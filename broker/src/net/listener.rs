@@ -21,7 +21,6 @@ use super::strangers::Patience;
 use crate::broker::Broker;
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::context::{ConnectionInfo, ListenerInfo, ListenerKind};
-use crate::group::event::Event;
 use crate::metrics::LoginMetrics;
 use crate::quota::{Arrival, cpu_time};
 use crate::security::sasl::Authenticator;
@@ -305,13 +304,6 @@ async fn run(
         connection::serve(transport, &broker, info.clone(), &permit, patience).await;
     });
     cpu_time::measured(broker.client_quotas(), &info, serving).await;
-    if info.is_of_static_member() {
-        broker.groups().tell_all(|| Event::Disconnected(info.id));
-    }
-    if let Some(member) = info.take_member() {
-        let (group_id, member_id) = *member;
-        broker.groups().note_gone(&group_id, member_id);
-    }
 }
 
 pub(crate) fn prepare(stream: &TcpStream, settings: &super::NetSettings) -> io::Result<()> {

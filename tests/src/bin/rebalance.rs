@@ -1,4 +1,4 @@
-//! How long it takes until everybody in a group consumes again when a member comes, goes or is killed: Kafka's
+//! How long it takes until everybody in a group consumes again when a member joins or leaves: Kafka's
 //! own Java consumers, with their defaults, at Barnabas and at Apache Kafka in turn, in one table.
 //!
 //! `cargo run --profile dist -p tests --bin rebalance -- [rounds] [barnabas|kafka] [consumer|classic]`, after
@@ -16,17 +16,15 @@ use tests::kafka::Kafka;
 use tests::load::figures::{Figures, print_table};
 use tests::tool::output_of;
 
-/// Members that join and leave in each round; one more is killed.
+/// Members that join and leave in each round.
 const GUESTS: &str = "3";
 
 /// Protocol, what happens, and both in the table.
-const EVENTS: [(&str, &str, &str); 6] = [
+const EVENTS: [(&str, &str, &str); 4] = [
     ("consumer", "joins", "`consumer`: a member joins"),
     ("consumer", "leaves", "`consumer`: a member leaves"),
-    ("consumer", "is killed", "`consumer`: a member is killed"),
     ("classic", "joins", "`classic`: a member joins"),
     ("classic", "leaves", "`classic`: a member leaves"),
-    ("classic", "is killed", "`classic`: a member is killed"),
 ];
 
 fn measure(bootstrap: &str, protocol: &str, round: usize, classes: &Path, figures: &mut Figures) {

@@ -41,6 +41,7 @@ mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
+mod group_sessions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;

@@ -24,9 +24,6 @@ pub(crate) fn heartbeat(
         return ErrorCode::IllegalGeneration;
     }
     ctx.renew_session(&group.id, member);
-    if let Some(member) = group.members.get_mut(&request.member_id) {
-        member.note_heartbeat(ctx.now.ms);
-    }
     match group.state {
         GroupState::PreparingRebalance => ErrorCode::RebalanceInProgress,
         // A member may beat before its SyncGroup is answered: it lives all the same.

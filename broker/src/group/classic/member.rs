@@ -12,7 +12,6 @@ use protocol_codec::messages::{describe_groups, join_group};
 
 use crate::coordinator::owned::{owned_bytes, owned_str};
 use crate::group::event::{Client, Token};
-use crate::group::patience;
 
 /// An assignor or whatever else the members have to agree on, with the member's data for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,9 +37,6 @@ pub(crate) struct Member {
     pub(crate) awaiting_sync: Option<Token>,
     /// The heartbeat that is answered when the member has to join again.
     pub(crate) awaiting_news: Option<Token>,
-    /// When its last heartbeat came, and the longest time that it has left between two.
-    heard_ms: Option<i64>,
-    interval_ms: Option<i64>,
     /// Has not been given a generation yet, so it cannot send heartbeats.
     pub(crate) is_new: bool,
 }
@@ -59,8 +55,6 @@ impl Member {
             awaiting_join: None,
             awaiting_sync: None,
             awaiting_news: None,
-            heard_ms: None,
-            interval_ms: None,
             is_new: true,
         }
     }
@@ -77,8 +71,6 @@ impl Member {
             awaiting_join: None,
             awaiting_sync: None,
             awaiting_news: None,
-            heard_ms: None,
-            interval_ms: None,
             is_new: false,
         };
         member.replay(protocol, record);
@@ -116,25 +108,6 @@ impl Member {
             subscription: self.metadata(protocol),
             assignment,
         }
-    }
-
-    /// A heartbeat has come.
-    pub(crate) fn note_heartbeat(&mut self, now_ms: i64) {
-        if let Some(heard_ms) = self.heard_ms.replace(now_ms) {
-            self.interval_ms = self.interval_ms.max(Some(now_ms.saturating_sub(heard_ms)));
-        }
-    }
-
-    /// It has its assignment, and begins to send heartbeats.
-    pub(crate) fn begin_heartbeats(&mut self, now_ms: i64) {
-        self.heard_ms = Some(now_ms);
-    }
-
-    /// How long it may stay away once its connection has ended. Of one that has sent no heartbeat yet only this is
-    /// known: clients are to send one at least in each third of a session.
-    pub(crate) fn absence_max_ms(&self) -> i64 {
-        let third_ms = i64::from(self.session_timeout_ms) / 3;
-        self.interval_ms.map_or(third_ms, patience::absence_max_ms)
     }
 
     /// The member's data for `protocol`; empty if it does not offer it.

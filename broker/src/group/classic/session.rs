@@ -51,15 +51,6 @@ pub(crate) fn on_heard(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_i
     }
 }
 
-/// A member's connection has ended. One that lives is back before it would have missed some heartbeats, and has its
-/// whole session again then. Static members are expected back in any case.
-pub(crate) fn on_gone(ctx: &mut Context<'_>, group: &ClassicGroup, member_id: &StrBytes) {
-    let Some(member) = group.members.get(member_id) else { return };
-    if member.instance_id.is_none() {
-        ctx.shorten_session(&group.id, member_id, member.absence_max_ms());
-    }
-}
-
 /// The sync timer has fired: who has not synced by now is not there.
 pub(crate) fn on_sync_timer(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     let completing = matches!(group.state, GroupState::CompletingRebalance | GroupState::Stable);

@@ -32,9 +32,6 @@ pub(crate) fn sync(
     if let Err(error) = validate(group, request) {
         return ctx.reply_sync_error(token, error);
     }
-    if let Some(member) = group.members.get_mut(&request.member_id) {
-        member.begin_heartbeats(ctx.now.ms);
-    }
     match group.state {
         GroupState::PreparingRebalance => {
             ctx.reply_sync_error(token, ErrorCode::RebalanceInProgress);

@@ -14,14 +14,14 @@ use crate::group::kind::{Group, Kind};
 use crate::group::modern::assigning::{ask, solved};
 use crate::group::modern::epochs::JOINS;
 use crate::group::modern::group::ModernGroup;
-use crate::group::modern::leaving::{expire, miss};
+use crate::group::modern::leaving::expire;
 use crate::group::modern::patience::release;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::refusal::Refusal;
 use crate::group::order::Solution;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
-use crate::group::{consumer, settings, share, streams};
+use crate::group::{consumer, share, streams};
 
 impl Machine {
     /// Has `take` take a heartbeat for its group, which is made if the member joins and there is none yet. Everything
@@ -91,28 +91,6 @@ impl Machine {
             Some(Group::Streams(group)) => hear(&mut ctx, group, member_id),
             Some(Group::Share(group)) => hear(&mut ctx, group, member_id),
             None => {}
-        }
-    }
-
-    /// The connection is gone by which a member has sent its heartbeats: it may be gone too.
-    pub(super) fn miss(
-        &mut self,
-        now: Now,
-        out: &mut Outcome,
-        group_id: &StrBytes,
-        member_id: &StrBytes,
-    ) {
-        let mut ctx = context!(self, now, out);
-        match self.groups.get(group_id) {
-            Some(Group::Classic(group)) => session::on_gone(&mut ctx, group, member_id),
-            Some(Group::Consumer(group)) => {
-                // Who speaks the classic protocol beats at an interval of its own: it has its whole session.
-                let member = group.members.get(member_id).filter(|one| !one.speaks_classic());
-                let Some(member) = member else { return };
-                let interval_ms = settings::heartbeat_interval_ms(&ctx, group, member);
-                miss(&mut ctx, group, member_id, interval_ms);
-            }
-            Some(Group::Share(_) | Group::Streams(_)) | None => {}
         }
     }
 

@@ -3,7 +3,7 @@
 //! Invariants, checked by [`ModernGroup::check`] after every event: a static member is reached by its instance id;
 //! nobody waits for the assignor who is not a member; the epoch of no member is beyond that of the assignment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::StrBytes;
@@ -49,8 +49,6 @@ pub(crate) struct Live<P: Protocol> {
     pub(crate) patient: BTreeMap<StrBytes, Waiting<P>>,
     /// The newest connection of each member. What comes by an older one was sent before.
     pub(crate) connections: BTreeMap<StrBytes, u64>,
-    /// Members whose newest connection has ended: others may take the places of static ones.
-    pub(crate) disconnected: BTreeSet<StrBytes>,
     pub(crate) own: P::Live,
 }
 
@@ -87,7 +85,6 @@ impl<P: Protocol> Default for Live<P> {
             waiting: BTreeMap::new(),
             patient: BTreeMap::new(),
             connections: BTreeMap::new(),
-            disconnected: BTreeSet::new(),
             own: P::Live::default(),
         }
     }
@@ -129,13 +126,6 @@ impl<P: Protocol> ModernGroup<P> {
 
     pub(crate) fn target(&self, member_id: &str) -> Arc<Parts<P::Place>> {
         self.targets.get(member_id).cloned().unwrap_or_default()
-    }
-
-    /// This connection has ended. Notes whose newest it was.
-    pub(crate) fn disconnected(&mut self, connection: u64) {
-        let Live { connections, disconnected, .. } = &mut self.live;
-        let members = connections.iter().filter(|(_, newest)| **newest == connection);
-        disconnected.extend(members.map(|(member_id, _)| member_id.clone()));
     }
 
     /// The group as records tell it.

@@ -96,7 +96,8 @@ pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) ->
     })
 }
 
-/// A static member may be back once its old self has said that it goes, or its connection is gone.
+/// Lets a static member replace its previous instance only if that instance has left. A closed connection is not enough,
+/// because a disconnected client keeps consuming until its session expires.
 fn take_place<P: Protocol>(
     group: &ModernGroup<P>,
     member_id: &StrBytes,
@@ -106,7 +107,7 @@ fn take_place<P: Protocol>(
     // One that still speaks the classic protocol gives way, as it does there.
     let gives_way =
         |old: &Member<P>| old.progress.epochs.current == LEAVES_FOR_NOW || old.speaks_classic();
-    if group.members.get(holder).is_none_or(gives_way) || group.live.disconnected.contains(holder) {
+    if group.members.get(holder).is_none_or(gives_way) {
         return Ok(Speaker::Instead(holder.clone()));
     }
     Err(Refusal::unreleased_instance(member_id, instance_id, holder))
@@ -158,7 +159,6 @@ pub(super) fn dismiss<P: Protocol>(
         P::refuse(ctx, member_id, &waiting, reason);
     }
     group.live.connections.remove(member_id);
-    group.live.disconnected.remove(member_id);
 }
 
 /// The member has been heard of by this connection. Whether it may not know what it has: it is new here, has missed
@@ -172,7 +172,6 @@ pub(crate) fn hear<P: Protocol>(
 ) -> bool {
     let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
     ctx.set_session(&group.id, member_id, session_timeout_ms);
-    group.live.disconnected.remove(member_id);
     let before = group.live.connections.insert(member_id.clone(), connection);
     before != Some(connection) || *speaker != Speaker::Known(Heard::All)
 }

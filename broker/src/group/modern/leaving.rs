@@ -11,7 +11,6 @@ use super::progress::{Held, Step};
 use super::protocol::Protocol;
 use super::refusal::Refusal;
 use crate::group::context::Context;
-use crate::group::patience::absence_max_ms;
 use crate::group::timer::TimerKey;
 
 /// A heartbeat that says so.
@@ -73,19 +72,6 @@ pub(crate) fn expire<P: Protocol>(
     if group.members.contains_key(member_id) {
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
         remove(ctx, group, std::slice::from_ref(member_id));
-    }
-}
-
-/// The connection of a member has ended, which beats at this interval. Static ones are expected back in any case.
-pub(crate) fn miss<P: Protocol>(
-    ctx: &mut Context<'_>,
-    group: &ModernGroup<P>,
-    member_id: &StrBytes,
-    interval_ms: i32,
-) {
-    let Some(member) = group.members.get(member_id) else { return };
-    if P::instance_id(&member.said).is_none() {
-        ctx.shorten_session(&group.id, member_id, absence_max_ms(i64::from(interval_ms)));
     }
 }
 

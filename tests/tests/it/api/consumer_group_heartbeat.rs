@@ -149,26 +149,6 @@ fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
     broker.stop();
 }
 
-/// Kafka has it wait until the session of its old self is over.
-#[test]
-fn a_static_member_whose_connection_is_gone_gives_way() {
-    let node = Node::new().with("group.consumer.session.timeout.ms", "600000");
-    let node = node.with("group.consumer.max.session.timeout.ms", "600000");
-    let broker = node.start();
-    let mut killed = Client::connect(&broker.bootstrap());
-    let _ = create_topic(&mut killed, "t", 2, &[]);
-    wait_for_coordinator(&mut killed, OF_GROUP, "g");
-    let join = |client: &mut Client, id| {
-        let request =
-            Request { instance_id: Some("i".into()), ..Member::new("g", id, "t").request() };
-        eventually(|| client.call(1, &request).assignment).expect("it is let in")
-    };
-    let before = join(&mut killed, "old");
-    drop(killed);
-    assert_eq!(join(&mut Client::connect(&broker.bootstrap()), "new"), before);
-    broker.stop();
-}
-
 /// As Kafka Streams with the classic protocol, which has its tasks in the user data.
 #[test]
 fn a_classic_group_goes_over_unless_its_assignor_says_more_than_partitions() {

@@ -23,7 +23,7 @@ pub(super) fn sync(
     let _ = session.ask(version, &request);
 }
 
-fn request(group: &str, joined: &join_group::Response) -> Request {
+pub(super) fn request(group: &str, joined: &join_group::Response) -> Request {
     let assignment = SyncGroupRequestAssignment {
         member_id: joined.member_id.clone(),
         assignment: Bytes::from_static(b"mine"),

@@ -108,12 +108,10 @@ impl Consumer {
         }
     }
 
-    /// Gives the connection that has ended.
-    pub(super) fn crash(&mut self) -> Option<u64> {
-        self.speaks.take()?;
+    pub(super) fn crash(&mut self) {
+        self.speaks = None;
         self.reads.clear();
         self.waits_for = None;
-        Some(self.connection())
     }
 
     /// Static members of the classic protocol go without a word.

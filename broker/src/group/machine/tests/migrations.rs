@@ -120,11 +120,7 @@ impl World {
                     self.handle(event);
                 }
             }
-            Step::Crash(who) => {
-                if let Some(connection) = self.consumers[*who].crash() {
-                    self.handle(Event::Disconnected(connection));
-                }
-            }
+            Step::Crash(who) => self.consumers[*who].crash(),
             Step::Commit(who) => self.commit(*who),
             Step::Solve => self.solve(),
             Step::Time(ms) => self.pass(*ms),

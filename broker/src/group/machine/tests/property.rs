@@ -40,7 +40,6 @@ fn command() -> impl Strategy<Value = String> {
     let sync = (member(), group(), 0..5).prop_map(move |(who, group, generation)| {
         format!("sync {who} group={group} gen={generation} {assign}")
     });
-    let gone = (member(), group()).prop_map(|(who, group)| format!("gone {who} group={group}"));
     let waits = select(vec!["", "waits=1"]);
     let heartbeat = (member(), group(), 0..5, waits).prop_map(|(who, group, generation, waits)| {
         format!("heartbeat {who} group={group} gen={generation} {waits}")
@@ -75,7 +74,6 @@ fn command() -> impl Strategy<Value = String> {
         6 => sync,
         3 => heartbeat,
         2 => leave,
-        1 => gone,
         3 => commit,
         5 => time.prop_map(|ms| format!("time {ms}")),
         1 => other.prop_map(str::to_owned),

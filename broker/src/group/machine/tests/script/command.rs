@@ -39,11 +39,6 @@ pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
             let member_id = args.word(0).into();
             Event::Heard { token: world.token(), group_id, member_id }
         }
-        "gone" => {
-            let member_id = args.word(0).into();
-            Event::Gone { token: world.token(), group_id, member_id }
-        }
-        "disconnect" => Event::Disconnected(args.word(0).parse().unwrap()),
         "describe-consumers" => Event::DescribeConsumers(world.token(), vec![group_id]),
         "commit" => commit(world, args, group_id),
         "end" => end(world, args),
