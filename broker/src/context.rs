@@ -1,11 +1,9 @@
 //! What a handler knows of the request it answers, besides the request itself.
 
 use std::any::Any;
-use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
-use std::task::Poll;
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -53,8 +51,6 @@ pub struct ConnectionInfo {
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
     is_held: AtomicBool,
-    /// See [`ConnectionInfo::next_request`].
-    has_more: AtomicBool,
     /// What its client uses of the broker.
     pub account: Account,
     /// What is to end with the connection.
@@ -109,7 +105,6 @@ impl ConnectionInfo {
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
-            has_more: AtomicBool::new(false),
             account: Account::default(),
             kept: OnceLock::new(),
         }
@@ -162,19 +157,6 @@ impl ConnectionInfo {
 
     pub fn is_held(&self) -> bool {
         self.is_held.load(Ordering::Acquire)
-    }
-
-    /// Waits until the client has said more, or has closed the connection. For handlers alone: their connection polls
-    /// them whenever it has noted that.
-    pub fn next_request(&self) -> impl Future<Output = ()> {
-        poll_fn(
-            |_| if self.has_more.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending },
-        )
-    }
-
-    /// Notes whether something has come that waits for the answer to what came before.
-    pub fn set_has_more(&self, has_more: bool) {
-        self.has_more.store(has_more, Ordering::Release);
     }
 
     /// The peer's address as Kafka shows it to clients: `/127.0.0.1`.

@@ -10,7 +10,6 @@
 //! - [`offsets`]: committed offsets
 //! - [`assignor`]: who gets which partitions, where the broker decides that
 //! - [`pattern`]: which topics a subscription by pattern means; [`order`]: asking both
-//! - [`patience`]: heartbeats that are answered when there is news
 //! - [`describe`]: what administrators see and delete; [`described`]: what descriptions have in common
 //! - [`api`]: what the handlers call; [`follow`]: what the metadata's changes mean here
 //! - [`view`]: what metrics see of the groups
@@ -31,7 +30,6 @@ pub mod machine;
 mod modern;
 pub(crate) mod offsets;
 pub mod order;
-pub mod patience;
 pub mod pattern;
 pub mod record;
 mod settings;

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::GroupCoordinator;
 use super::describe;
 use super::described::Described;
-use super::event::{Answer, Client, Event, Join, OffsetFetch, Patience, Token, TxnCommit};
+use super::event::{Answer, Client, Event, Join, OffsetFetch, Token, TxnCommit};
 use super::offsets;
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::{Reply, parked};
@@ -86,38 +86,25 @@ impl GroupCoordinator {
         &self,
         group_id: StrBytes,
         member_id: StrBytes,
-        patience: Option<impl Future<Output = ()>>,
         event: impl FnOnce(Token) -> Event,
     ) -> Reply<Answer> {
         let waiter = self.submit(&group_id, event);
         if matches!(waiter, Err(ErrorCode::CoordinatorNotAvailable)) {
             // The member lives, though nothing can be written for it now.
-            self.note_life(&group_id, member_id.clone());
+            let id = group_id.clone();
+            drop(self.ask(&group_id, |token| Event::Heard { token, group_id: id, member_id }));
         }
-        self.answer_in_time(waiter, patience, &group_id, member_id).await
+        parked(waiter).await
     }
 
-    /// A member has been heard of otherwise than by a heartbeat that can be answered.
-    pub(super) fn note_life(&self, group_id: &StrBytes, member_id: StrBytes) {
-        let id = group_id.clone();
-        // Nobody waits for the answer.
-        drop(self.ask(group_id, |token| Event::Heard { token, group_id: id, member_id }));
-    }
-
-    /// A heartbeat of the classic protocol. With `patience` ([`super::patience::of`]) it waits for news.
-    pub async fn heartbeat(
-        &self,
-        request: heartbeat::Request,
-        patience: Option<impl Future<Output = ()>>,
-    ) -> heartbeat::Response {
+    /// Handles a heartbeat of the classic protocol.
+    pub async fn heartbeat(&self, request: heartbeat::Request) -> heartbeat::Response {
         let error = if request.group_id.is_empty() {
             ErrorCode::InvalidGroupId
         } else {
-            let (group_id, member_id) =
-                (owned_str(&request.group_id), owned_str(&request.member_id));
-            let waits = Patience::of(&patience);
-            let waiter = self.ask(&group_id, |token| Event::Heartbeat(token, request, waits));
-            match self.answer_in_time(waiter, patience, &group_id, member_id).await {
+            let group_id = request.group_id.clone();
+            let waiter = self.ask(&group_id, |token| Event::Heartbeat(token, request));
+            match parked(waiter).await {
                 Ok(Answer::Heartbeat(response)) => return response,
                 // The group is being loaded: the member is as good as alive.
                 Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,

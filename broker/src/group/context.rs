@@ -131,9 +131,6 @@ impl Context<'_> {
         if let Some(token) = member.awaiting_sync.take() {
             self.reply_sync_error(token, ErrorCode::UnknownMemberId);
         }
-        if let Some(token) = member.awaiting_news.take() {
-            self.reply_heartbeat(token, ErrorCode::UnknownMemberId);
-        }
     }
 }
 

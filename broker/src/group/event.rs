@@ -36,20 +36,6 @@ pub struct Client {
     pub host: StrBytes,
 }
 
-/// How long who sends a heartbeat waits for the answer; see [`super::patience`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Patience {
-    None,
-    /// Until there is something new to say, or it is heard of again.
-    ForNews,
-}
-
-impl Patience {
-    pub(super) fn of<F>(patience: &Option<F>) -> Self {
-        if patience.is_some() { Self::ForNews } else { Self::None }
-    }
-}
-
 /// A deleted topic: offsets that were committed for this id, or for no id, go with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
@@ -71,7 +57,7 @@ pub struct Join {
 pub enum Event {
     Join(Token, Box<Join>),
     Sync(Token, sync_group::Request),
-    Heartbeat(Token, heartbeat::Request, Patience),
+    Heartbeat(Token, heartbeat::Request),
     Leave(Token, leave_group::Request),
     /// Topics carry name and id; unknown ones were answered before. The version decides errors.
     OffsetCommit(Token, i16, offset_commit::Request),
@@ -83,8 +69,7 @@ pub enum Event {
     DeleteGroups(Token, Vec<StrBytes>),
     ConsumerHeartbeat(Token, Box<Beat>),
     DescribeConsumers(Token, Vec<StrBytes>),
-    /// A member of this group lives, though nothing can be written for it now. If its heartbeat waits for news, it is
-    /// answered.
+    /// A member of this group lives, though nothing can be written for it now.
     Heard {
         token: Token,
         group_id: StrBytes,

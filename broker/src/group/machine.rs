@@ -170,9 +170,7 @@ impl StateMachine for Machine {
         match event {
             Event::Join(token, join) => return self.join(now, token, &join),
             Event::Sync(token, request) => self.sync(now, &mut out, token, &request),
-            Event::Heartbeat(token, request, patience) => {
-                self.heartbeat(now, &mut out, token, &request, patience);
-            }
+            Event::Heartbeat(token, request) => self.heartbeat(now, &mut out, token, &request),
             Event::Leave(token, request) => self.leave(now, &mut out, token, &request),
             Event::OffsetCommit(token, version, request) => {
                 self.commit(now, &mut out, token, version, &request);

@@ -6,7 +6,6 @@
 //! - [`protocol`]: what a protocol says for itself
 //! - [`joining`]: whom a heartbeat is of; static members come back under a new member id
 //! - [`assigning`]: asking the assignor, and leading members to what it has said
-//! - [`patience`]: heartbeats that wait for news
 //! - [`leaving`]: going, and being given up on
 //! - [`committing`]: who may commit and fetch offsets
 //! - [`replay`]: what records change
@@ -21,7 +20,6 @@ pub(super) mod epochs;
 pub(super) mod group;
 pub(super) mod joining;
 pub(super) mod leaving;
-pub(super) mod patience;
 pub(super) mod progress;
 pub(super) mod protocol;
 pub(super) mod refusal;

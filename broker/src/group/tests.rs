@@ -125,7 +125,7 @@ impl Rig {
             member_id: member.member_id.clone(),
             ..Default::default()
         };
-        self.coordinator.heartbeat(request, patience::NONE).await.error_code
+        self.coordinator.heartbeat(request).await.error_code
     }
 
     async fn commit(&self, offset: i64) -> i16 {
@@ -340,7 +340,7 @@ async fn empty_ids_and_odd_timeouts_are_refused_at_the_door() {
     let invalid = ErrorCode::InvalidGroupId.code();
     let coordinator = &rig.coordinator;
     let beat = heartbeat::Request::default();
-    assert_eq!(coordinator.heartbeat(beat, patience::NONE).await.error_code, invalid);
+    assert_eq!(coordinator.heartbeat(beat).await.error_code, invalid);
     assert_eq!(coordinator.sync_group(3, sync_group::Request::default()).await.error_code, invalid);
     assert_eq!(
         coordinator.sync_group(5, sync_group::Request::default()).await.error_code,

@@ -7,7 +7,6 @@ use super::group_heartbeat::{admit, admit_topics, client};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::group::order::Viewer;
-use crate::group::patience;
 use crate::handlers::join_group::random_suffix;
 
 /// First version in which members make their ids themselves.
@@ -24,6 +23,5 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
         request.member_id = random_suffix();
     }
-    let (viewer, patience) = (Viewer::new(context), patience::of(context));
-    broker.groups().consumer_group_heartbeat(client(context), viewer, request, patience).await
+    broker.groups().consumer_group_heartbeat(client(context), Viewer::new(context), request).await
 }

@@ -4,8 +4,7 @@ use protocol_codec::messages::heartbeat::{Request, Response};
 
 use crate::broker::Broker;
 use crate::context::RequestContext;
-use crate::group::patience;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    broker.groups().heartbeat(request, patience::of(context)).await
+pub async fn handle(broker: &Broker, _: &RequestContext, request: Request) -> Response {
+    broker.groups().heartbeat(request).await
 }

@@ -347,8 +347,6 @@ impl Connection<'_> {
         if self.pending.is_empty() || waits_alone {
             self.input.release();
         }
-        let has_more = self.is_blocked || self.input.is_within_frame() || self.client_has_closed;
-        self.info.set_has_more(has_more);
         if self.pending.is_empty() && !self.input.is_within_frame() {
             self.output.release();
         }

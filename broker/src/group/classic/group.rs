@@ -334,7 +334,6 @@ impl ClassicGroup {
             assert!(!self.pending_join.contains(id));
             assert!(member.awaiting_join.is_none() || self.is_in(PreparingRebalance));
             assert!(member.awaiting_sync.is_none() || self.is_in(CompletingRebalance));
-            assert!(member.awaiting_news.is_none() || self.is_in(Stable));
             if let Some(instance_id) = &member.instance_id {
                 assert_eq!(self.static_members.get(instance_id), Some(id));
             }

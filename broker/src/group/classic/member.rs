@@ -35,8 +35,6 @@ pub(crate) struct Member {
     pub(crate) awaiting_join: Option<Token>,
     /// The SyncGroup that waits for the leader's assignment.
     pub(crate) awaiting_sync: Option<Token>,
-    /// The heartbeat that is answered when the member has to join again.
-    pub(crate) awaiting_news: Option<Token>,
     /// Has not been given a generation yet, so it cannot send heartbeats.
     pub(crate) is_new: bool,
 }
@@ -54,7 +52,6 @@ impl Member {
             assignment: Bytes::new(),
             awaiting_join: None,
             awaiting_sync: None,
-            awaiting_news: None,
             is_new: true,
         }
     }
@@ -70,7 +67,6 @@ impl Member {
             assignment: Bytes::new(),
             awaiting_join: None,
             awaiting_sync: None,
-            awaiting_news: None,
             is_new: false,
         };
         member.replay(protocol, record);

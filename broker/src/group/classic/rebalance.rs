@@ -11,7 +11,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
 use super::group::{ClassicGroup, JoinPhase};
-use super::heartbeat;
 use super::member::Member;
 use super::state::GroupState;
 use crate::group::context::Context;
@@ -41,7 +40,6 @@ pub(crate) fn prepare(ctx: &mut Context<'_>, group: &mut ClassicGroup, reason: &
         group.id, group.state, group.generation
     );
     group.transition_to(GroupState::PreparingRebalance, ctx.now);
-    heartbeat::tell_all(ctx, group);
     if is_initial {
         let delay_ms = ctx.config.initial_rebalance_delay_ms;
         let remaining_ms = group.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);

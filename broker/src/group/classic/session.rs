@@ -1,7 +1,7 @@
 //! Giving up on members: no heartbeat within the session timeout, an id never used, or no
 //! SyncGroup after the join phase.
 
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::StrBytes;
 use tracing::info;
 
 use super::group::ClassicGroup;
@@ -39,15 +39,6 @@ pub(crate) fn on_session_timer(
     // The one that everybody waited for may have been this.
     if group.is_in(GroupState::PreparingRebalance) && group.has_all_members_joined() {
         complete(ctx, group);
-    }
-}
-
-/// A member has been heard of otherwise than by a heartbeat. If one waits for news, its time is over.
-pub(crate) fn on_heard(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
-    let Some(member) = group.members.get_mut(member_id) else { return };
-    if let Some(token) = member.awaiting_news.take() {
-        ctx.reply_heartbeat(token, ErrorCode::None);
-        ctx.renew_session(&group.id, member);
     }
 }
 

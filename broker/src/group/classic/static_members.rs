@@ -102,9 +102,6 @@ fn fence(ctx: &mut Context<'_>, group_id: &StrBytes, member: &mut Member) {
     if let Some(token) = member.awaiting_sync.take() {
         ctx.reply_sync_error(token, ErrorCode::FencedInstanceId);
     }
-    if let Some(token) = member.awaiting_news.take() {
-        ctx.reply_heartbeat(token, ErrorCode::FencedInstanceId);
-    }
 }
 
 fn await_join(group: &mut ClassicGroup, member_id: &StrBytes, token: Token) {

@@ -9,7 +9,7 @@ use crate::blocking;
 use crate::coordinator::owned::owned_str;
 use crate::group::GroupCoordinator;
 use crate::group::api::unexpected;
-use crate::group::event::{Answer, Client, Event, Patience};
+use crate::group::event::{Answer, Client, Event};
 use crate::group::order::Viewer;
 
 impl GroupCoordinator {
@@ -18,7 +18,6 @@ impl GroupCoordinator {
         client: Client,
         viewer: Viewer,
         request: Request,
-        patience: Option<impl Future<Output = ()>>,
     ) -> Response {
         let assignors: Vec<_> =
             self.config().consumer.assignors.iter().map(|one| one.name()).collect();
@@ -27,9 +26,9 @@ impl GroupCoordinator {
             return refusal(&refused);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
-        let beat = Box::new(Beat::new(request, client, viewer, Patience::of(&patience)));
+        let beat = Box::new(Beat::new(request, client, viewer));
         let event = |token| Event::ConsumerHeartbeat(token, beat);
-        match self.beat(group_id, member_id, patience, event).await {
+        match self.beat(group_id, member_id, event).await {
             Ok(Answer::ConsumerHeartbeat(response)) => response,
             other => refusal(&unexpected(other).into()),
         }

@@ -16,17 +16,14 @@ use crate::coordinator::Token;
 use crate::coordinator::machine::MachineRecord as _;
 use crate::group::assignor;
 use crate::group::context::Context;
-use crate::group::event::{Answer, Patience};
+use crate::group::event::Answer;
 use crate::group::modern::assigning::ask;
-use crate::group::modern::progress::{Held, Step};
+use crate::group::modern::progress::Held;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
 use crate::group::order::{self, Question};
 use crate::group::settings;
 use crate::metrics::groups::GroupEvent;
-
-/// When who waits for news is to ask for them.
-const SOON_MS: i32 = 20;
 
 /// Who gets what may be another question from now on.
 pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
@@ -152,18 +149,15 @@ pub(super) fn answer(
     waiting: &Waiting,
     has_changed: bool,
 ) {
-    let Asks::Progress { wants_assignment, patience } = waiting.asks else {
+    let Asks::Progress { wants_assignment } = waiting.asks else {
         return joined(ctx, group, member_id, waiting.token);
     };
     let Some(member) = group.members.get(member_id) else { return };
     let assigned = &member.progress.assigned;
-    let waits = patience == Patience::ForNews && member.progress.step == Step::Waiting;
-    let interval_ms = settings::heartbeat_interval_ms(ctx, group, member);
     let response = Response {
         member_id: Some(member_id.clone()),
         member_epoch: member.progress.epochs.current,
-        // Its next heartbeat is answered as soon as others have given up what it waits for.
-        heartbeat_interval_ms: if waits { interval_ms.min(SOON_MS) } else { interval_ms },
+        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, group, member),
         assignment: (wants_assignment || has_changed).then(|| assignment(assigned)),
         ..Response::default()
     };

@@ -79,7 +79,7 @@ fn try_join(
         .map_err(|refusal| (member_id.clone(), refusal.code))?;
     ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
     let (epoch, owned) = (group.epochs.group, Some(owned));
-    let waiting = Waiting { token, epoch, owned, asks: Asks::ToJoin, knows: None };
+    let waiting = Waiting { token, epoch, owned, asks: Asks::ToJoin };
     answer_in_time(ctx, group, &member_id, waiting);
     Ok(())
 }

@@ -123,10 +123,6 @@ pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
         if let Some(token) = member.awaiting_sync {
             ctx.reply_sync_error(token, ErrorCode::RebalanceInProgress);
         }
-        if let Some(token) = member.awaiting_news {
-            // The new group says what comes next.
-            ctx.reply_heartbeat(token, ErrorCode::None);
-        }
     }
 }
 

@@ -8,7 +8,6 @@ use protocol_codec::{StrBytes, Uuid};
 
 use super::member::Subscription;
 use crate::group::assignor::Assignor;
-use crate::group::event::Patience;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
 use crate::group::order::Viewer;
@@ -54,7 +53,6 @@ pub(crate) enum Asks {
     Progress {
         /// It may not know what it has.
         wants_assignment: bool,
-        patience: Patience,
     },
     /// By JoinGroup.
     ToJoin,

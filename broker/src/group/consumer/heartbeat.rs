@@ -17,7 +17,7 @@ use crate::coordinator::machine::MachineRecord as _;
 use crate::coordinator::owned::owned_str;
 use crate::group::assignor::Partitions;
 use crate::group::context::Context;
-use crate::group::event::{Client, Patience};
+use crate::group::event::Client;
 use crate::group::modern::assigning::answer_in_time;
 use crate::group::modern::epochs::{JOINS, LEAVES_FOR_NOW};
 use crate::group::modern::joining::{Sender, Speaker, hear, identify, replace};
@@ -39,11 +39,10 @@ pub struct Beat {
     pub viewer: Viewer,
     /// What the member says that it reads; `None` if that has not changed.
     pub owned: Option<Partitions>,
-    pub patience: Patience,
 }
 
 impl Beat {
-    pub fn new(request: Request, client: Client, viewer: Viewer, patience: Patience) -> Self {
+    pub fn new(request: Request, client: Client, viewer: Viewer) -> Self {
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let mut owned = Partitions::new();
             for topic in topics {
@@ -52,7 +51,7 @@ impl Beat {
             }
             owned
         });
-        Self { request, client, viewer, owned, patience }
+        Self { request, client, viewer, owned }
     }
 
     pub(crate) fn sender(&self) -> Sender<'_, Consumer> {
@@ -94,13 +93,11 @@ pub(crate) fn heartbeat(
     }
     let may_lack_some = hear(ctx, group, &member_id, &speaker, sender.connection);
     let wants_assignment = may_lack_some || beat.is_full();
-    let waits = beat.patience == Patience::ForNews && !wants_assignment;
     let waiting = Waiting {
         token,
         epoch: group.epochs.group,
         owned: beat.owned.clone(),
-        asks: Asks::Progress { wants_assignment, patience: beat.patience },
-        knows: waits.then_some(beat.request.member_epoch),
+        asks: Asks::Progress { wants_assignment },
     };
     answer_in_time(ctx, group, &member_id, waiting);
     Ok(())

@@ -10,7 +10,7 @@ use crate::coordinator::machine::MachineRecord as _;
 use crate::group::GroupConfig;
 use crate::group::classic::{heartbeat as beat, join, leave, sync};
 use crate::group::consumer;
-use crate::group::event::{Answer, Join, Now, Outcome, Patience, Token};
+use crate::group::event::{Answer, Join, Now, Outcome, Token};
 use crate::group::kind::Group;
 use crate::group::record::{Record, STRING_BYTES_MAX};
 
@@ -77,17 +77,10 @@ impl Machine {
         out: &mut Outcome,
         token: Token,
         request: &heartbeat::Request,
-        patience: Patience,
     ) {
         let mut ctx = context!(self, now, out);
         let error = match self.groups.get_mut(&request.group_id) {
-            Some(Group::Classic(group)) => {
-                let error = beat::heartbeat(&mut ctx, group, request);
-                if error == ErrorCode::None && patience == Patience::ForNews {
-                    return beat::await_news(&mut ctx, group, &request.member_id, token);
-                }
-                error
-            }
+            Some(Group::Classic(group)) => beat::heartbeat(&mut ctx, group, request),
             Some(Group::Consumer(group)) => {
                 let beaten = consumer::classic::heartbeat(&mut ctx, group, request);
                 beaten.err().unwrap_or(ErrorCode::None)

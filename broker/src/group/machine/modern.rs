@@ -5,7 +5,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::Machine;
 use crate::coordinator::owned::owned_str;
-use crate::group::classic::session;
 use crate::group::consumer::group::Consumer;
 use crate::group::context::Context;
 use crate::group::described::Described;
@@ -15,7 +14,6 @@ use crate::group::modern::assigning::{ask, solved};
 use crate::group::modern::epochs::JOINS;
 use crate::group::modern::group::ModernGroup;
 use crate::group::modern::leaving::expire;
-use crate::group::modern::patience::release;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::refusal::Refusal;
 use crate::group::order::Solution;
@@ -71,26 +69,20 @@ impl Machine {
         group_id: &StrBytes,
         member_id: &StrBytes,
     ) {
-        fn hear<P: Protocol>(
-            ctx: &mut Context<'_>,
-            group: &mut ModernGroup<P>,
-            member_id: &StrBytes,
-        ) {
+        fn hear<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>, member_id: &StrBytes) {
             if let Some(member) = group.members.get(member_id) {
                 let of_classic = P::classic_session_timeout_ms(&member.said);
                 let session_timeout_ms =
                     of_classic.unwrap_or_else(|| P::session_timeout_ms(ctx, &group.id));
                 ctx.set_session(&group.id, member_id, session_timeout_ms);
-                release(ctx, group, member_id);
             }
         }
         let mut ctx = context!(self, now, out);
-        match self.groups.get_mut(group_id) {
-            Some(Group::Classic(group)) => session::on_heard(&mut ctx, group, member_id),
+        match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => hear(&mut ctx, group, member_id),
             Some(Group::Streams(group)) => hear(&mut ctx, group, member_id),
             Some(Group::Share(group)) => hear(&mut ctx, group, member_id),
-            None => {}
+            Some(Group::Classic(_)) | None => {}
         }
     }
 

@@ -8,7 +8,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
 
 use super::group::{ModernGroup, Waiting};
-use super::patience::{hold, release, rouse};
 use super::progress::{self, Parts, Step};
 use super::protocol::{Assignment, Protocol, Solved};
 use super::refusal::Refusal;
@@ -89,12 +88,11 @@ pub(crate) fn solved<P: Protocol>(
     for (member_id, waiting) in std::mem::take(&mut group.live.waiting) {
         // Without an answer to wait for there is none: the group keeps its assignment for a while.
         if waiting.epoch <= group.epochs.assignment || group.live.asked.is_none() {
-            let _is_led = tell(ctx, group, &member_id, &waiting);
+            answer(ctx, group, &member_id, &waiting);
         } else {
             group.live.waiting.insert(member_id, waiting);
         }
     }
-    rouse(ctx, group, |_| true);
 }
 
 /// Writes down who is to get what, as far as that has changed; false if it does not fit into records.
@@ -149,7 +147,6 @@ pub(crate) fn answer_in_time<P: Protocol>(
     member_id: &StrBytes,
     waiting: Waiting<P>,
 ) {
-    release(ctx, group, member_id);
     ask(ctx, group);
     if group.live.asked.is_none() {
         return answer(ctx, group, member_id, &waiting);
@@ -160,36 +157,19 @@ pub(crate) fn answer_in_time<P: Protocol>(
     }
 }
 
-/// Answers a request, and whoever has waited for what the member gives up.
+/// Advances the member's reconciliation by one step, if possible, and responds to its request.
 fn answer<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
     waiting: &Waiting<P>,
 ) {
-    if tell(ctx, group, member_id, waiting) {
-        rouse(ctx, group, |member| member.progress.step == Step::Waiting);
-    }
-}
-
-/// Leads a member on, as far as it goes, and tells it where it is: now, or when there is news. Whether it has come
-/// further.
-pub(super) fn tell<P: Protocol>(
-    ctx: &mut Context<'_>,
-    group: &mut ModernGroup<P>,
-    member_id: &StrBytes,
-    waiting: &Waiting<P>,
-) -> bool {
     if !group.members.contains_key(member_id) {
         let refusal = Refusal::unknown_member(member_id, &group.id);
-        P::refuse(ctx, member_id, waiting, &refusal);
-        return false;
+        return P::refuse(ctx, member_id, waiting, &refusal);
     }
-    let led = lead_on(ctx, group, member_id, waiting.owned.as_ref());
-    if led.is_some() || !hold(group, member_id, waiting) {
-        P::answer(ctx, group, member_id, waiting, led == Some(true));
-    }
-    led.is_some()
+    let has_changed = lead_on(ctx, group, member_id, waiting.owned.as_ref()) == Some(true);
+    P::answer(ctx, group, member_id, waiting, has_changed);
 }
 
 /// Takes a member one step further, if there is one; whether it is told to have other things than before.

@@ -45,8 +45,6 @@ pub(crate) struct Live<P: Protocol> {
     pub(crate) renamed: BTreeMap<StrBytes, StrBytes>,
     /// Requests that are answered once the assignor is done.
     pub(crate) waiting: BTreeMap<StrBytes, Waiting<P>>,
-    /// Heartbeats that are answered when there is news for their members.
-    pub(crate) patient: BTreeMap<StrBytes, Waiting<P>>,
     /// The newest connection of each member. What comes by an older one was sent before.
     pub(crate) connections: BTreeMap<StrBytes, u64>,
     pub(crate) own: P::Live,
@@ -61,8 +59,6 @@ pub(crate) struct Waiting<P: Protocol> {
     /// What the member says that it has, if it says so.
     pub(crate) owned: Option<Parts<P::Place>>,
     pub(crate) asks: P::Asks,
-    /// The epoch from which on the member waits for news; `None`: it wants its answer in any case.
-    pub(crate) knows: Option<i32>,
 }
 
 impl<P: Protocol> Member<P> {
@@ -83,7 +79,6 @@ impl<P: Protocol> Default for Live<P> {
             asked: None,
             renamed: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            patient: BTreeMap::new(),
             connections: BTreeMap::new(),
             own: P::Live::default(),
         }
@@ -143,7 +138,7 @@ impl<P: Protocol> ModernGroup<P> {
         }
         let is_member = |id: &StrBytes| self.members.contains_key(id);
         assert!(self.static_members.values().all(is_member));
-        assert!(self.live.waiting.keys().chain(self.live.patient.keys()).all(is_member));
+        assert!(self.live.waiting.keys().all(is_member));
         assert!(self.live.waiting.is_empty() || self.live.asked.is_some());
         P::check(self);
     }

@@ -155,9 +155,6 @@ pub(super) fn dismiss<P: Protocol>(
     if let Some(waiting) = group.live.waiting.remove(member_id) {
         P::refuse(ctx, member_id, &waiting, reason);
     }
-    if let Some(waiting) = group.live.patient.remove(member_id) {
-        P::refuse(ctx, member_id, &waiting, reason);
-    }
     group.live.connections.remove(member_id);
 }
 

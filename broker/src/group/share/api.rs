@@ -9,9 +9,9 @@ use super::heartbeat::{Beat, check, refusal};
 use super::states::{Begun, Deletion};
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::parked;
+use crate::group::GroupCoordinator;
 use crate::group::api::unexpected;
 use crate::group::event::{Answer, Client, Event};
-use crate::group::{GroupCoordinator, patience};
 
 impl GroupCoordinator {
     pub async fn share_group_heartbeat(&self, client: Client, request: Request) -> Response {
@@ -21,7 +21,7 @@ impl GroupCoordinator {
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(Beat { request, client });
         let event = |token| Event::ShareHeartbeat(token, beat);
-        match self.beat(group_id, member_id, patience::NONE, event).await {
+        match self.beat(group_id, member_id, event).await {
             Ok(Answer::ShareHeartbeat(response)) => response,
             other => refusal(&unexpected(other).into()),
         }

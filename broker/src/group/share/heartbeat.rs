@@ -99,7 +99,6 @@ pub(crate) fn heartbeat(
         // It may go on with what others get too: there is nothing to wait for.
         owned: Some(Partitions::new()),
         asks: Asks { wants_assignment },
-        knows: None,
     };
     answer_in_time(ctx, group, &member_id, waiting);
     Ok(())

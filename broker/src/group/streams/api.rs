@@ -6,9 +6,9 @@ use protocol_codec::messages::streams_group_heartbeat::Request;
 
 use super::heartbeat::{Beat, check, refusal};
 use crate::coordinator::owned::owned_str;
+use crate::group::GroupCoordinator;
 use crate::group::api::unexpected;
 use crate::group::event::{Answer, Client, Event, StreamsAnswer};
-use crate::group::{GroupCoordinator, patience};
 
 impl GroupCoordinator {
     pub async fn streams_group_heartbeat(
@@ -23,7 +23,7 @@ impl GroupCoordinator {
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(Beat::new(request, client, connection));
         let event = |token| Event::StreamsHeartbeat(token, beat);
-        match self.beat(group_id, member_id, patience::NONE, event).await {
+        match self.beat(group_id, member_id, event).await {
             Ok(Answer::StreamsHeartbeat(answer)) => *answer,
             other => refusal(&unexpected(other).into()),
         }

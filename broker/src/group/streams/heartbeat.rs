@@ -125,7 +125,6 @@ pub(crate) fn heartbeat(
         epoch: group.epochs.group,
         owned: beat.owned.clone(),
         asks: Asks { wants_assignment, endpoint_epoch },
-        knows: None,
     };
     answer_in_time(ctx, group, &member_id, waiting);
     Ok(())

@@ -2,7 +2,8 @@
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
-    consumer_group_heartbeat, describe_groups, heartbeat, join_group, streams_group_heartbeat,
+    api_versions, consumer_group_heartbeat, describe_groups, heartbeat, join_group,
+    streams_group_heartbeat,
 };
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -90,5 +91,41 @@ fn members_keep_their_sessions_when_their_connections_close() {
     ];
     let unreleased = ErrorCode::UnreleasedInstanceId.code();
     assert_eq!(error_codes, [0, 0, unreleased, unreleased]);
+    broker.stop();
+}
+
+/// The broker does not know the client's request timeout, so it must not delay a heartbeat response until the next
+/// rebalance. The sessions here are so short that they would expire during such a delay.
+#[test]
+fn heartbeat_responses_to_java_clients_are_not_delayed() {
+    /// A session can also expire because the machine is overloaded.
+    const ATTEMPTS: usize = 5;
+    let node = Node::new()
+        .with("group.min.session.timeout.ms", "2000")
+        .with("group.consumer.min.session.timeout.ms", "2000")
+        .with("group.consumer.session.timeout.ms", "2000")
+        .with("group.consumer.min.heartbeat.interval.ms", "500")
+        .with("group.consumer.heartbeat.interval.ms", "500");
+    let broker = node.start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let java = api_versions::Request {
+        client_software_name: "apache-kafka-java".into(),
+        client_software_version: "4.4.0".into(),
+        ..Default::default()
+    };
+    assert_eq!(client.call(3, &java).error_code, 0);
+    let _ = create_topic(client, "t", 1, &[]);
+    wait_for_coordinator(client, OF_GROUP, "classic-0");
+
+    let classic_succeeds = (0..ATTEMPTS).any(|attempt| {
+        let heartbeat = join_classic(client, &format!("classic-{attempt}"), 2_000);
+        client.call(4, &heartbeat).error_code == 0
+    });
+    let consumer_succeeds = (0..ATTEMPTS).any(|attempt| {
+        let mut member = Member::new(&format!("consumer-{attempt}"), "m", "t");
+        member.epoch = client.call(1, &member.request()).member_epoch;
+        member.epoch > 0 && client.call(1, &member.request()).error_code == 0
+    });
+    assert_eq!((classic_succeeds, consumer_succeeds), (true, true));
     broker.stop();
 }

@@ -18,7 +18,7 @@ use storage::Verification;
 use super::migrations::places;
 use super::script::viewer;
 use crate::group::consumer::heartbeat::Beat;
-use crate::group::event::{Answer, Client, Event, Join, Patience, Token, TxnCommit};
+use crate::group::event::{Answer, Client, Event, Join, Token, TxnCommit};
 use crate::group::modern::epochs::{LEAVES, LEAVES_FOR_NOW};
 
 const GROUP: &str = "g";
@@ -178,7 +178,7 @@ impl Consumer {
             Phase::Beat => {
                 let request =
                     heartbeat::Request { group_id, generation_id, member_id, group_instance_id };
-                Event::Heartbeat(token, request, Patience::None)
+                Event::Heartbeat(token, request)
             }
         })
     }
@@ -227,7 +227,7 @@ impl Consumer {
             ..Default::default()
         };
         let viewer = viewer(self.connection());
-        let beat = Beat::new(request, Client::default(), viewer, Patience::None);
+        let beat = Beat::new(request, Client::default(), viewer);
         Event::ConsumerHeartbeat(token, Box::new(beat))
     }
 

@@ -18,7 +18,7 @@ use crate::coordinator::StateMachine;
 use crate::group::GroupConfig;
 use crate::group::assignor::Partitions;
 use crate::group::consumer::heartbeat::Beat;
-use crate::group::event::{Answer, Client, Event, Now, Outcome, Patience, Token};
+use crate::group::event::{Answer, Client, Event, Now, Outcome, Token};
 use crate::group::kind::Group;
 use crate::group::machine::Machine;
 use crate::group::modern::epochs::LEAVES;
@@ -220,8 +220,7 @@ impl World {
         self.next_token += 1;
         consumer.asked = Some((token, self.now_ms));
         consumer.said = Some(consumer.reads.clone());
-        let beat =
-            Beat::new(request, Client::default(), viewer(consumer.connection), Patience::None);
+        let beat = Beat::new(request, Client::default(), viewer(consumer.connection));
         if epoch.is_some() {
             // It reads no more, whether anybody hears of it or not.
             *consumer = Consumer::default();

@@ -40,9 +40,8 @@ fn command() -> impl Strategy<Value = String> {
     let sync = (member(), group(), 0..5).prop_map(move |(who, group, generation)| {
         format!("sync {who} group={group} gen={generation} {assign}")
     });
-    let waits = select(vec!["", "waits=1"]);
-    let heartbeat = (member(), group(), 0..5, waits).prop_map(|(who, group, generation, waits)| {
-        format!("heartbeat {who} group={group} gen={generation} {waits}")
+    let heartbeat = (member(), group(), 0..5).prop_map(|(who, group, generation)| {
+        format!("heartbeat {who} group={group} gen={generation}")
     });
     let leaver = select(vec!["c-1", "c-2", "c-3", "i-4@i", "@i", "@j", "j-5"]);
     let leave = (vec(leaver, 1..3), group())

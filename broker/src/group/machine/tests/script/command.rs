@@ -13,7 +13,7 @@ use storage::{EndTransaction, TransactionVersion, Verification};
 use super::{Args, World, viewer};
 
 use crate::group::consumer::heartbeat::Beat;
-use crate::group::event::{Client, DeletedTopic, Event, Join, OffsetFetch, Patience, TxnCommit};
+use crate::group::event::{Client, DeletedTopic, Event, Join, OffsetFetch, TxnCommit};
 
 pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
     let group_id = StrBytes::from(args.text("group", "g"));
@@ -27,7 +27,7 @@ pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
                 member_id: args.word(0).into(),
                 group_instance_id: args.get("instance").map(StrBytes::from),
             };
-            Event::Heartbeat(world.token(), request, patience(args))
+            Event::Heartbeat(world.token(), request)
         }
         "leave" => {
             let members = args.words.iter().map(|word| identity(word)).collect();
@@ -97,10 +97,6 @@ fn delete_offsets(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     Event::OffsetDelete(world.token(), request)
 }
 
-fn patience(args: &Args) -> Patience {
-    if args.get("waits").is_some() { Patience::ForNews } else { Patience::None }
-}
-
 /// `join [MEMBER] [v= instance= client= type= protocols=name:topic+topic,... session= rebalance=]`
 fn join(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     let protocols = args.text("protocols", "range:t");
@@ -129,7 +125,7 @@ fn join(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     Event::Join(world.token(), Box::new(join))
 }
 
-/// `beat MEMBER [epoch= topics=t+u pattern= owned=t:0+1,u:0 instance= assignor= rack= connection= waits=]`; `owned=` alone is nothing.
+/// `beat MEMBER [epoch= topics=t+u pattern= owned=t:0+1,u:0 instance= assignor= rack= connection=]`; `owned=` alone is nothing.
 fn beat(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     let topics = args.get("topics");
     let topics = topics.map(|topics| topics.split('+').map(StrBytes::from).collect());
@@ -156,7 +152,7 @@ fn beat(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
         topic_partitions: owned,
     };
     let client = Client { id: "c".into(), host: "/127.0.0.1".into() };
-    let beat = Beat::new(request, client, viewer(args.number("connection", 1)), patience(args));
+    let beat = Beat::new(request, client, viewer(args.number("connection", 1)));
     Event::ConsumerHeartbeat(world.token(), Box::new(beat))
 }
 
