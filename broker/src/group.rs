@@ -88,9 +88,6 @@ pub struct GroupConfig {
     pub metrics: Arc<GroupMetrics>,
 }
 
-/// `group.consumer.heartbeat.interval.ms` as long as nobody has set it.
-const DEFAULT_HEARTBEAT_MS: i32 = 5_000;
-
 /// What is configured for groups of the newer consumer protocol: `group.consumer.*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerConfig {
@@ -148,7 +145,7 @@ impl Default for ConsumerConfig {
             session_timeout_ms: 45_000,
             session_timeout_ms_min: 45_000,
             session_timeout_ms_max: 60_000,
-            heartbeat_ms: DEFAULT_HEARTBEAT_MS,
+            heartbeat_ms: 5_000,
             heartbeat_ms_min: 5_000,
             heartbeat_ms_max: 15_000,
             assignment: AssignmentInterval::default(),

@@ -7,18 +7,8 @@ use std::sync::Arc;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use protocol_codec::StrBytes;
 
-use super::consumer::group::{ConsumerGroup, Member};
 use super::context::Context;
-use super::modern::progress::Step;
 use super::modern::protocol::Protocol;
-
-/// A member that is being led to its part is told so soon: whoever waits for it waits that much less.
-const RECONCILING_INTERVAL_MS: i32 = 500;
-
-/// As long as nobody has set an interval, a small group hears of a rebalance sooner than a large one ...
-const SMALL_GROUP_INTERVAL_MS: i32 = 1_000;
-/// ... which sends about 200 heartbeats a second.
-const INTERVAL_MS_PER_MEMBER: i32 = 5;
 
 const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
@@ -74,32 +64,15 @@ pub(super) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 
     })
 }
 
-/// When the member is to be heard of next.
-pub(super) fn heartbeat_interval_ms(
-    ctx: &Context<'_>,
-    group: &ConsumerGroup,
-    member: &Member,
-) -> i32 {
+/// Returns the configured heartbeat interval of a consumer group.
+///
+/// A shorter interval would speed up rebalances, but librdkafka also uses it as the timeout of its heartbeat requests.
+pub(super) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.consumer;
-    let own = own(ctx, &group.id, HEARTBEAT_INTERVAL);
-    let own = own.map(|ms| ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min));
-    let is_settled = member.progress.step == Step::Stable;
-    paced(own, config.heartbeat_ms, group.members.len(), is_settled)
-}
-
-/// The interval that is set for a group, or for all; or a shorter one, as long as that is nobody's wish or the member
-/// is not where it is to be.
-fn paced(own: Option<i32>, of_broker: i32, member_count: usize, is_settled: bool) -> i32 {
-    let interval_ms = own.unwrap_or(of_broker);
-    if !is_settled {
-        return interval_ms.min(RECONCILING_INTERVAL_MS);
-    }
-    if own.is_some() || of_broker != super::DEFAULT_HEARTBEAT_MS {
-        return interval_ms;
-    }
-    let members = i32::try_from(member_count).unwrap_or(i32::MAX);
-    let for_size = members.saturating_mul(INTERVAL_MS_PER_MEMBER).max(SMALL_GROUP_INTERVAL_MS);
-    interval_ms.min(for_size)
+    let own = own(ctx, group_id, HEARTBEAT_INTERVAL);
+    own.map_or(config.heartbeat_ms, |ms| {
+        ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
+    })
 }
 
 /// The same of a share group.

@@ -46,7 +46,9 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
 /// The group goes over from the classic protocol to the newer one and back meanwhile.
 #[test]
 fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() {
-    let node = Node::new();
+    let node = Node::new()
+        .with("group.consumer.min.heartbeat.interval.ms", "500")
+        .with("group.consumer.heartbeat.interval.ms", "500");
     let bootstrap = node.bootstrap();
     let broker = node.start();
     create_topics(&bootstrap);

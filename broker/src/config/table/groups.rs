@@ -13,8 +13,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("group.consumer.assignors").default("uniform,range").valid(Valid::NonEmptyList).acted(
         "Assignors of the consumer protocol; the first is the default."),
     int("group.consumer.heartbeat.interval.ms").default("5000").min(1).acted(
-        "How often members of the consumer protocol send a heartbeat, at most. As long as it is 5000, those of small \
-         groups do so every second."),
+        "How often members of the consumer protocol send a heartbeat."),
     int("group.consumer.max.assignment.interval.ms").default("15000").min(0).acted(
         "Largest assignment interval that a consumer group may be configured with."),
     int("group.consumer.max.heartbeat.interval.ms").default("15000").min(1).acted(

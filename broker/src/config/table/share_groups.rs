@@ -82,8 +82,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The assignors of streams groups. Only sticky is built in; any other value prevents \
          startup."),
     int("group.streams.heartbeat.interval.ms").default("5000").min(1).acted(
-        "How often members of streams groups send a heartbeat, at most. As long as it is 5000, those of small groups \
-         do so every second."),
+        "How often members of streams groups send a heartbeat."),
     int("group.streams.initial.rebalance.delay.ms").default("3000").min(0).acted(
         "How long an empty streams group waits for more members before its first assignment."),
     int("group.streams.max.assignment.interval.ms").default("15000").min(0).acted(

@@ -157,7 +157,7 @@ pub(super) fn answer(
     let response = Response {
         member_id: Some(member_id.clone()),
         member_epoch: member.progress.epochs.current,
-        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, group, member),
+        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, &group.id),
         assignment: (wants_assignment || has_changed).then(|| assignment(assigned)),
         ..Response::default()
     };

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 
-use super::{AssignmentInterval, own, own_text, paced};
+use super::{AssignmentInterval, own, own_text};
 use crate::config::value::split_list;
 use crate::group::context::Context;
-use crate::group::modern::progress::Step;
-use crate::group::streams::group::{Member, StreamsGroup};
 
 /// What members are told of tasks that warm up, of which there are none: Kafka's defaults.
 pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
@@ -70,21 +68,12 @@ pub(in crate::group) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrByte
     })
 }
 
-/// When the member is to be heard of next: soon, if its group waits for topics that are being made for it.
-pub(in crate::group) fn heartbeat_interval_ms(
-    ctx: &Context<'_>,
-    group: &StreamsGroup,
-    member: &Member,
-) -> i32 {
+pub(in crate::group) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.streams;
-    let own = own(ctx, &group.id, HEARTBEAT_INTERVAL);
-    let own = own.map(|ms| ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min));
-    if group.lacks_source_topics() {
-        // An application ends when they have not come after two intervals, as it was told the first time.
-        return own.unwrap_or(config.heartbeat_ms);
-    }
-    let is_settled = member.progress.step == Step::Stable && group.ready().is_some();
-    paced(own, config.heartbeat_ms, group.members.len(), is_settled)
+    let own = own(ctx, group_id, HEARTBEAT_INTERVAL);
+    own.map_or(config.heartbeat_ms, |ms| {
+        ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
+    })
 }
 
 pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes) -> usize {

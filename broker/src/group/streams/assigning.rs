@@ -97,7 +97,7 @@ pub(super) fn answer(
     let response = Response {
         member_id: member_id.clone(),
         member_epoch: member.progress.epochs.current,
-        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, group, member),
+        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, &group.id),
         acceptable_recovery_lag_legacy: recovery_lag,
         acceptable_recovery_lag: recovery_lag.into(),
         task_offset_interval_ms: settings::TASK_OFFSET_INTERVAL_MS,

@@ -73,11 +73,6 @@ impl StreamsGroup {
         configured.missing.is_empty().then_some(configured)
     }
 
-    /// Whether it waits for topics that only somebody else can make.
-    pub(crate) fn lacks_source_topics(&self) -> bool {
-        matches!(self.live.own.configured, Some(Err(Problem::MissingSourceTopics(_))))
-    }
-
     /// Once everybody has stopped the application may start again. Static members stay members meanwhile.
     pub(super) fn end_shutdown_if_done(&mut self) {
         if self.members.values().all(|member| member.progress.epochs.current == LEAVES_FOR_NOW) {

@@ -86,6 +86,8 @@ fn members_come_to_their_parts_and_go() {
         settle(&mut session.client, &mut [&mut one], &[4]);
         settle(&mut session.client, &mut [&mut one, &mut two], &[2, 2]);
         session.note("epochs", &[one.epoch, two.epoch]);
+        let interval_ms = one.beat(&mut session.client).heartbeat_interval_ms;
+        session.note("heartbeat interval", &interval_ms);
         let of = |epoch| Request { member_epoch: epoch, topic_partitions: None, ..two.request() };
         for request in [
             of(two.epoch + 1),

@@ -84,7 +84,10 @@ fn so_do_members_whose_partitions_the_broker_assigns() {
 
 /// With two members that have this setting.
 fn outlive_the_coordinator(setting: (&str, &str)) {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = Cluster::start(&[
+        ("group.consumer.min.heartbeat.interval.ms", "1000"),
+        ("group.consumer.heartbeat.interval.ms", "1000"),
+    ]);
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 4, &[]);
     let members = [setting; 2].map(|setting| Member::join(&cluster.bootstrap(), setting));
     wait_until("two partitions for each member", || {
