@@ -66,9 +66,10 @@ impl Beat {
 
     /// Whether it says everything, as a client does that does not know what the coordinator has heard.
     fn is_full(&self) -> bool {
-        let Request { rebalance_timeout_ms, subscribed_topic_names, .. } = &self.request;
-        *rebalance_timeout_ms != UNCHANGED
-            && subscribed_topic_names.is_some()
+        let request = &self.request;
+        request.rebalance_timeout_ms != UNCHANGED
+            && (request.subscribed_topic_names.is_some()
+                || request.subscribed_topic_regex.is_some())
             && self.owned.is_some()
     }
 }
@@ -154,11 +155,10 @@ pub(super) fn write_subscription(
     Ok(())
 }
 
-/// What the member says of itself after this heartbeat; what it leaves out has not changed, unless it joins: a static
-/// member that was stopped may come back with names of topics instead of a pattern.
+/// Returns the member's subscription after this heartbeat. A null field keeps its previous value, even when the member
+/// rejoins with epoch 0.
 fn updated(before: Option<&Subscription>, beat: &Beat) -> Subscription {
     let request = &beat.request;
-    let before = before.filter(|_| request.member_epoch != JOINS);
     let mut said = before.cloned().unwrap_or_default();
     let update = |field: &mut Option<StrBytes>, new: &Option<StrBytes>| {
         if let Some(new) = new {

@@ -1,6 +1,7 @@
 //! ConsumerGroupHeartbeat: members join, are led to their part and go (KIP-848).
 
 use bytes::Bytes;
+use protocol_codec::messages::consumer_group_describe;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, TopicPartitions};
 use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::{ErrorCode, Uuid};
@@ -123,6 +124,38 @@ fn a_static_member_comes_back() {
         assert_eq!(back.assignment, joined.assignment);
         session.note("epochs", &[joined.member_epoch, back.member_epoch]);
         let _ = session.ask(1, &as_static(&old));
+    });
+}
+
+/// Only an empty regex removes the previous one.
+#[test]
+fn a_member_that_rejoins_with_a_null_regex_keeps_its_regex() {
+    wire(|session| {
+        session.wait_for_coordinator("rejoin");
+        let _ = known_topic(session, "rejoin-matched", 1);
+        let mut member = Member::matching("rejoin", "m", "rejoin-matche.");
+        settle(&mut session.client, &mut [&mut member], &[1]);
+        // A full request can have a regex instead of topic names. Its response repeats the assignment.
+        let full = Request {
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_regex: Some("rejoin-matche.".into()),
+            ..member.request()
+        };
+        let has_assignment = session.client.call(1, &full).assignment.is_some();
+        session.note("assignment after a full request", &has_assignment);
+
+        let describe = consumer_group_describe::Request {
+            group_ids: vec!["rejoin".into()],
+            ..Default::default()
+        };
+        for (topic, regex) in [("rejoin-first", None), ("rejoin-second", Some("".into()))] {
+            let request = Member::new("rejoin", "m", topic).request();
+            let request = Request { subscribed_topic_regex: regex, ..request };
+            assert_eq!(session.client.call(1, &request).error_code, 0);
+            let described = session.client.call(1, &describe).groups.remove(0).members.remove(0);
+            let subscription = (described.subscribed_topic_names, described.subscribed_topic_regex);
+            session.note("subscription", &subscription);
+        }
     });
 }
 
