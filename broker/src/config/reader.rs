@@ -302,10 +302,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Of groups of this protocol.
+    /// Reads the assignment interval of a group protocol. An unset interval is the minimum rather than Kafka's 1 s,
+    /// which protects a coordinator that runs the assignor on its own thread.
     fn assignment(&self, protocol: &str) -> AssignmentInterval {
-        let ms = |bound: &str| self.int(&format!("group.{protocol}.{bound}assignment.interval.ms"));
-        AssignmentInterval { ms: ms(""), ms_min: ms("min."), ms_max: ms("max.") }
+        let key = |bound: &str| format!("group.{protocol}.{bound}assignment.interval.ms");
+        let (ms_min, ms_max) = (self.int(&key("min.")), self.int(&key("max.")));
+        let ms = self.layers.given(&key("")).map_or(ms_min, |_| self.int(&key("")));
+        AssignmentInterval { ms, ms_min, ms_max }
     }
 
     fn streams_groups(&self) -> StreamsConfig {

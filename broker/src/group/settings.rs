@@ -13,9 +13,6 @@ use super::modern::protocol::Protocol;
 const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 
-/// `group.*.assignment.interval.ms` as long as nobody has set it.
-const DEFAULT_ASSIGNMENT_MS: i32 = 1_000;
-
 /// How long groups of a newer protocol keep an assignment at least (KIP-1263), with the bounds for what one of them has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AssignmentInterval {
@@ -26,12 +23,11 @@ pub struct AssignmentInterval {
 
 impl Default for AssignmentInterval {
     fn default() -> Self {
-        Self { ms: DEFAULT_ASSIGNMENT_MS, ms_min: 0, ms_max: 15_000 }
+        Self { ms: 0, ms_min: 0, ms_max: 15_000 }
     }
 }
 
-/// How long this group keeps its assignment at least. Kafka's default is there for coordinators that are held up by the
-/// assignor: here nobody is, and nobody waits who has not asked for it.
+/// Returns the minimum time between two assignments of this group.
 pub(super) fn assignment_interval_ms<P: Protocol>(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let AssignmentInterval { ms, ms_min, ms_max } = P::assignment_interval(ctx.config);
     let name = format!("{}.assignment.interval.ms", P::NAME);
@@ -40,8 +36,7 @@ pub(super) fn assignment_interval_ms<P: Protocol>(ctx: &Context<'_>, group_id: &
     }
     let of_all =
         ctx.image.configs.value(&ConfigResource::default_broker(), &format!("group.{name}"));
-    let ms = of_all.and_then(|ms| ms.parse().ok()).unwrap_or(ms);
-    if ms == DEFAULT_ASSIGNMENT_MS { 0 } else { ms }
+    of_all.and_then(|ms| ms.parse().ok()).unwrap_or(ms)
 }
 
 /// What is set for this very group.

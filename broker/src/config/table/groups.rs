@@ -6,7 +6,7 @@ use super::row::{ConfigKey, Valid, boolean, int, list, long, short, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     int("group.consumer.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
-        "Shortest time between two assignments of a consumer group. As long as it is 1000, nobody waits for that."),
+        "Shortest time between two assignments of a consumer group. If this key is not set, the configured minimum applies."),
     boolean("group.consumer.assignor.offload.enable").default("true").cluster_wide()
         .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of consumer groups are computed on a thread of their own."),

@@ -11,7 +11,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("errors.deadletterqueue.topic.name.prefix").default("dlq.").cluster_wide().acted(
         "What the names of dead letter topics of share groups start with."),
     int("group.share.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
-        "Shortest time between two assignments of a share group. As long as it is 1000, nobody waits for that."),
+        "Shortest time between two assignments of a share group. If this key is not set, the configured minimum applies."),
     boolean("group.share.assignor.offload.enable").default("true").cluster_wide()
         .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of share groups are computed on a thread of their own."),
@@ -74,7 +74,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .not_implemented(reasons::WARMUP_TASKS,
         "Lag up to which a streams task counts as caught up."),
     int("group.streams.assignment.interval.ms").default("1000").min(0).cluster_wide().acted(
-        "Shortest time between two assignments of a streams group. As long as it is 1000, nobody waits for that."),
+        "Shortest time between two assignments of a streams group. If this key is not set, the configured minimum applies."),
     boolean("group.streams.assignor.offload.enable").default("true").cluster_wide()
         .internal().not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments of streams groups are computed on a thread of their own."),

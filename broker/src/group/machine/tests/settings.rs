@@ -114,3 +114,15 @@ fn groups_keep_their_assignments_for_as_long_as_is_set() {
         }
     }
 }
+
+#[test]
+fn an_assignment_interval_that_is_set_to_kafkas_default_is_honoured() {
+    for (properties, is_delayed) in
+        [("", false), ("group.consumer.assignment.interval.ms=1000", true)]
+    {
+        let mut world = world(properties);
+        world.run("beat a topics=t");
+        let second_join = world.run("beat b topics=t");
+        assert_eq!(second_join.contains("the assignor is asked"), !is_delayed, "{properties}");
+    }
+}
