@@ -217,10 +217,6 @@ async fn describe_classic(
     let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
     let said = answer.groups.into_iter().next().unwrap_or_default();
     check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
-    // For the sake of old tools brokers may tell of groups of other kinds too.
-    if matches!(&*said.protocol_type, "share" | "streams") {
-        return Err(ClusterError::Refused { code: ErrorCode::GroupIdNotFound, message: None });
-    }
     let member = |said: describe_groups::DescribedGroupMember| {
         // Members of other protocols, such as Connect's workers, read no partitions.
         let assigned = decode_with_version::<ConsumerProtocolAssignment>(said.member_assignment);

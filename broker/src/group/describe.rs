@@ -14,6 +14,9 @@ use super::kind::Group;
 const VERSION_GROUP_ID_NOT_FOUND: i16 = 6;
 
 /// An unknown group is `Dead`; since version 6 it is an error as well.
+///
+/// Older versions describe every group as a classic group, so that old monitoring tools see its members. Clients that
+/// send version 6 know about group types, and rely on the error to tell them apart.
 pub(super) fn describe(
     config: &GroupConfig,
     image: &MetadataImage,
@@ -23,10 +26,13 @@ pub(super) fn describe(
 ) -> DescribedGroup {
     let group = match group {
         Some(Group::Classic(group)) => group,
+        Some(_) if version >= VERSION_GROUP_ID_NOT_FOUND => {
+            return describe_unknown(group_id, version, "is not a classic group");
+        }
         Some(Group::Consumer(group)) => return group.describe_as_classic(config, image),
         Some(Group::Streams(group)) => return group.describe_as_classic(image),
         Some(Group::Share(group)) => return group.describe_as_classic(image),
-        None => return describe_unknown(group_id, version),
+        None => return describe_unknown(group_id, version, "not found"),
     };
     // Metadata and protocol are those of the generation: without one there are none to show.
     let protocol = group.protocol.clone().filter(|_| group.is_in(GroupState::Stable));
@@ -40,7 +46,7 @@ pub(super) fn describe(
     }
 }
 
-fn describe_unknown(group_id: &StrBytes, version: i16) -> DescribedGroup {
+fn describe_unknown(group_id: &StrBytes, version: i16, reason: &str) -> DescribedGroup {
     let mut described = DescribedGroup {
         group_id: group_id.clone(),
         group_state: StrBytes::from_static(GroupState::Dead.name()),
@@ -48,7 +54,7 @@ fn describe_unknown(group_id: &StrBytes, version: i16) -> DescribedGroup {
     };
     if version >= VERSION_GROUP_ID_NOT_FOUND {
         described.error_code = ErrorCode::GroupIdNotFound.into();
-        described.error_message = Some(StrBytes::from(format!("Group {group_id} not found.")));
+        described.error_message = Some(StrBytes::from(format!("Group {group_id} {reason}.")));
     }
     described
 }

@@ -32,6 +32,8 @@ fn members_with_what_they_have_and_get() {
             answer.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
             session.note(&format!("version {version}"), &answer);
         }
+        let groups = vec!["described".into()];
+        let _ = session.ask(6, &describe_groups::Request { groups, ..Default::default() });
     });
 }
 

@@ -40,7 +40,7 @@ fn consumer_groups_keep_to_their_settings() {
          group.consumer.session.timeout.ms=40000\n",
     );
     assert!(world.run("beat a topics=t").contains("again in 7000 ms"));
-    assert!(world.run("describe").contains("protocol=\"range\""));
+    assert!(world.run("describe v=5").contains("protocol=\"range\""));
     assert!(world.run("beat b topics=t").contains(ErrorCode::GroupMaxSizeReached.name()));
     assert!(!world.run("time 39999").contains("tombstone"));
     assert!(world.run("time 1").contains("tombstone of member a"));
