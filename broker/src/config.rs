@@ -270,6 +270,8 @@ pub struct ProducerConfig {
 pub struct TransactionsConfig {
     pub transaction_max_timeout_ms: i32,
     pub transactional_id_expiration_ms: i64,
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`
+    pub abort_grace_ms: i64,
     /// `transaction.partition.verification.enable`
     pub partition_verification: bool,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`

@@ -35,6 +35,12 @@ pub type TransactionCoordinator = CoordinatorRuntime<machine::Machine>;
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`
     pub timeout_ms_max: i32,
+    /// How long after its timeout an open transaction is aborted
+    /// (`transaction.abort.timed.out.transaction.cleanup.interval.ms`).
+    ///
+    /// Kafka checks for timeouts at this interval, and Kafka Connect relies on the resulting delay: by default it
+    /// commits every 60 s with a timeout of 60 s.
+    pub abort_grace_ms: i64,
     /// `transactional.id.expiration.ms`
     pub id_expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
@@ -53,6 +59,7 @@ impl TransactionConfig {
         let config = &broker.transactions;
         Self {
             timeout_ms_max: config.transaction_max_timeout_ms,
+            abort_grace_ms: config.abort_grace_ms,
             id_expiration_ms: config.transactional_id_expiration_ms,
             cleanup_interval_ms: config.remove_expired_cleanup_interval_ms,
             topic_partitions: config.state_log_num_partitions,

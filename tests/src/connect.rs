@@ -72,13 +72,16 @@ impl Connect {
         file.and_then(|mut file| file.write_all(lines.as_bytes())).expect("a file that grows");
     }
 
-    /// Has the file copied to a topic, as soon as the worker serves. Every transaction takes in what
-    /// comes in half a second.
+    /// Has the file copied to a topic, as soon as the worker serves.
+    ///
+    /// The connector commits at the interval of its transaction timeout, as it does by default, so a transaction
+    /// that begins right after the previous one is committed late.
     pub fn copy_file_to(&self, topic: &str) {
         let config = format!(
             r#"{{"connector.class":"org.apache.kafka.connect.file.FileStreamSourceConnector",
             "file":"{}","topic":"{topic}","exactly.once.support":"required",
-            "transaction.boundary":"interval","transaction.boundary.interval.ms":"500"}}"#,
+            "transaction.boundary":"interval","transaction.boundary.interval.ms":"500",
+            "producer.override.transaction.timeout.ms":"500"}}"#,
             self.file().display()
         );
         wait_until("the worker takes the connector", || {

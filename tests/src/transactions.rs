@@ -16,6 +16,9 @@ const VERSION_BUMPS: i16 = 5;
 /// So long that no transaction of a test ends by it.
 pub const TIMEOUT_MS: i32 = 600_000;
 
+/// The broker key that sets how long after its timeout a transaction is aborted.
+pub const ABORT_GRACE_KEY: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
+
 /// Who produces, as requests name him.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Producer {

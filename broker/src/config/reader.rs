@@ -383,6 +383,8 @@ impl<'a> Reader<'a> {
         TransactionsConfig {
             transaction_max_timeout_ms: self.int("transaction.max.timeout.ms"),
             transactional_id_expiration_ms: self.number("transactional.id.expiration.ms"),
+            abort_grace_ms: self
+                .number("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
             partition_verification: self.flag("transaction.partition.verification.enable"),
             remove_expired_cleanup_interval_ms: self
                 .number("transaction.remove.expired.transaction.cleanup.interval.ms"),

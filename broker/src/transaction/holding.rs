@@ -59,8 +59,8 @@ async fn ask(client: &Client, producer_id: i64) -> Option<describe_transactions:
 }
 
 /// Seconds until a coordinator aborts a transaction.
-fn seconds_left(open: &describe_transactions::TransactionState, now_ms: i64) -> i64 {
-    let timeout_ms = i64::from(open.transaction_timeout_ms);
+fn seconds_left(open: &describe_transactions::TransactionState, now_ms: i64, grace_ms: i64) -> i64 {
+    let timeout_ms = i64::from(open.transaction_timeout_ms).saturating_add(grace_ms);
     let left_ms = open.transaction_start_time_ms.saturating_add(timeout_ms) - now_ms;
     left_ms.max(0) / 1000
 }

@@ -1,8 +1,8 @@
 //! The transactional ids of one partition of `__transaction_state`: see [`crate::coordinator::machine`].
 //!
 //! Invariants: an id whose transaction is decided has markers ordered until all its partitions know;
-//! nothing begins under it before. One that is open ends by its timeout at the latest. A request that
-//! meets a decided one is parked, and handled as if it had just come when that is over.
+//! nothing begins under it before. An open transaction is aborted after its timeout and a grace period.
+//! A request that meets a decided one is parked, and handled as if it had just come when that is over.
 //!
 //! - [`event`] goes in and comes out, [`record`] is what is written and replayed
 //! - [`state`]: one transactional id; [`known`]: all of them
@@ -60,7 +60,7 @@ pub struct Machine {
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum TimerKey {
-    /// A transaction has been open for as long as its producer allowed.
+    /// The timeout of an open transaction and the grace period after it have elapsed.
     Timeout(StrBytes),
     /// A transaction was loaded in a Prepare state.
     Resume(StrBytes),
@@ -123,7 +123,8 @@ impl StateMachine for Machine {
                     let gone_ms = now.wall_ms.saturating_sub(transaction.started_ms);
                     // A clock that was set back does not keep it open for longer.
                     let left_ms = timeout_ms.saturating_sub(gone_ms).clamp(0, timeout_ms.max(0));
-                    let at_ms = now.ms.saturating_add(left_ms);
+                    // The grace period starts again, because the producer could not commit during the failover.
+                    let at_ms = self.abort_deadline_ms(now, left_ms);
                     self.timers.set(TimerKey::Timeout(id.clone()), at_ms);
                 }
                 TransactionState::Empty | TransactionState::Complete(_) => {}
@@ -187,6 +188,11 @@ impl Machine {
                 out.reply(token, Answer::Listed(self.list(now, &filter)));
             }
         }
+    }
+
+    /// Returns the monotonic time at which to abort a transaction that times out in `timeout_ms`.
+    fn abort_deadline_ms(&self, now: Now, timeout_ms: i64) -> i64 {
+        now.ms.saturating_add(timeout_ms).saturating_add(self.config.abort_grace_ms)
     }
 
     /// The transactional id, if this is its producer.

@@ -19,6 +19,8 @@ use crate::coordinator::machine::MachineRecord;
 const EPOCH_PER_TRANSACTION: TransactionVersion = TransactionVersion::EPOCH_PER_TRANSACTION;
 const ID: &str = "t";
 const TIMEOUT_MS: i32 = 60_000;
+const GRACE_MS: i64 = 10_000;
+const ABORTED_AFTER_MS: i64 = TIMEOUT_MS as i64 + GRACE_MS;
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 
 /// A machine, its log, and who has been told what.
@@ -146,6 +148,7 @@ fn add_to(producer: Producer, partition: i32) -> Add {
 fn config() -> Arc<TransactionConfig> {
     Arc::new(TransactionConfig {
         timeout_ms_max: 900_000,
+        abort_grace_ms: GRACE_MS,
         id_expiration_ms: WEEK_MS,
         cleanup_interval_ms: 3_600_000,
         topic_partitions: 50,
@@ -281,15 +284,22 @@ fn a_producer_that_begins_anew_is_not_fenced_by_itself_but_by_a_rival() {
 }
 
 #[test]
-fn what_is_open_for_too_long_is_aborted_at_its_timeout_after_a_restart_too() {
-    for restarts in [false, true] {
+fn a_transaction_is_aborted_after_its_timeout_and_the_grace_period() {
+    let timeout_ms = i64::from(TIMEOUT_MS);
+    // A coordinator that loads a transaction after its timeout still allows the whole grace period.
+    for (loaded_at_ms, aborted_at_ms) in [
+        (None, ABORTED_AFTER_MS),
+        (Some(timeout_ms - 1), ABORTED_AFTER_MS),
+        (Some(timeout_ms + 7), ABORTED_AFTER_MS + 7),
+    ] {
         let mut world = World::new();
         let producer = world.begin();
         assert_eq!(world.add(producer, 0), DONE);
-        world.pass(i64::from(TIMEOUT_MS) - 1);
-        if restarts {
+        if let Some(loaded_at_ms) = loaded_at_ms {
+            world.pass(loaded_at_ms);
             world.restart();
         }
+        world.pass(aborted_at_ms - 1 - world.now.ms);
         assert_eq!(world.state(), TransactionState::Ongoing);
         world.pass(1);
         assert_eq!(world.state(), TransactionState::Prepare(Decision::Abort));
@@ -369,13 +379,13 @@ fn the_last_epoch_is_given_to_no_producer() {
         last = next;
     }
     assert_eq!(world.add(last, 0), DONE);
-    world.pass(TIMEOUT_MS.into());
+    world.pass(ABORTED_AFTER_MS);
     world.finish();
     let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else { panic!("not begun") };
     assert_eq!((next.epoch, next.id != last.id), (0, true));
     assert_eq!(world.init(Some(last)), Ok(Answer::Producer(Ok(next))), "an answer was lost");
     assert_eq!(world.add(next, 0), DONE);
-    world.pass(TIMEOUT_MS.into());
+    world.pass(ABORTED_AFTER_MS);
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Abort));
 }
 

@@ -9,6 +9,7 @@ use tests::copier::{copied, copy};
 use tests::process::{PATIENCE, Process};
 use tests::tool::kcat;
 use tests::topics::create_topic;
+use tests::transactions::ABORT_GRACE_KEY;
 
 /// Records that come at a time: a dozen transactions.
 const FED: usize = 500;
@@ -47,6 +48,7 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
 #[test]
 fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() {
     let node = Node::new()
+        .with(ABORT_GRACE_KEY, "100")
         .with("group.consumer.min.heartbeat.interval.ms", "500")
         .with("group.consumer.heartbeat.interval.ms", "500");
     let bootstrap = node.bootstrap();

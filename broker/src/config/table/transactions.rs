@@ -16,7 +16,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("producer.id.expiration.ms").default("86400000").min(1).cluster_wide().acted(
         "How long the state of a producer that sends nothing is kept."),
     int("transaction.abort.timed.out.transaction.cleanup.interval.ms").default("10000")
-        .min(1).known("How often transactions that took too long are looked for."),
+        .min(1).acted(
+        "How long after its timeout an open transaction is aborted. Until then it can be committed."),
     int("transaction.max.timeout.ms").default("900000").min(1).acted(
         "Longest timeout a transaction may ask for."),
     boolean("transaction.partition.verification.enable").default("true").cluster_wide().acted(

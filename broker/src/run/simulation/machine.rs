@@ -76,6 +76,7 @@ pub(super) fn config(node: usize, min_isr: usize) -> Arc<LiveConfig> {
             format!("log.dirs={LOG_DIR}"),
             format!("min.insync.replicas={min_isr}"),
             "transaction.state.log.num.partitions=1".to_owned(),
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms=500".to_owned(),
             "replica.lag.time.max.ms=2000".to_owned(),
         ];
         let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();

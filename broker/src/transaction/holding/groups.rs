@@ -57,8 +57,9 @@ pub fn tell(broker: &Broker, group: &StrBytes, topic: &StrBytes, partition: i32)
     }
     let Some(producer_id) = broker.groups().holder(group, topic, partition) else { return };
     let offset = format!("{topic}-{partition}");
-    let waits =
-        Waits { group: owned_str(group), offset, producer_id, now_ms: broker.clock().wall_ms() };
+    let (now_ms, grace_ms) =
+        (broker.clock().wall_ms(), broker.config().transactions.abort_grace_ms);
+    let waits = Waits { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
     tokio::spawn(waits.explain(coordinators(broker)));
 }
 
@@ -70,11 +71,12 @@ struct Waits {
     /// For whom.
     producer_id: i64,
     now_ms: i64,
+    grace_ms: i64,
 }
 
 impl Waits {
     async fn explain(self, coordinators: Vec<Client>) {
-        let Self { group, offset, producer_id, now_ms } = self;
+        let Self { group, offset, producer_id, now_ms, grace_ms } = self;
         let Some(open) = transaction_of(&coordinators, producer_id).await else {
             return tracing::warn!(
                 %group, offset, producer_id,
@@ -84,7 +86,7 @@ impl Waits {
         };
         tracing::warn!(
             %group, offset, transactional_id = %open.transactional_id, producer_id,
-            state = %open.transaction_state, aborted_in_s = seconds_left(&open, now_ms),
+            state = %open.transaction_state, aborted_in_s = seconds_left(&open, now_ms, grace_ms),
             "A group waits for its offsets: a transaction that commits some of them is open"
         );
     }

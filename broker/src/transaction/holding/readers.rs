@@ -154,6 +154,7 @@ pub fn tell<'a>(
     let waits = Waits {
         client_id: client_id.map(owned_str).unwrap_or_default(),
         now_ms: broker.clock().wall_ms(),
+        grace_ms: broker.config().transactions.abort_grace_ms,
         standing: standing.clone(),
         coordinators: coordinators(broker),
     };
@@ -168,6 +169,7 @@ pub fn tell<'a>(
 struct Waits {
     client_id: StrBytes,
     now_ms: i64,
+    grace_ms: i64,
     standing: Standing,
     coordinators: Vec<Client>,
 }
@@ -187,7 +189,8 @@ impl Waits {
                 tracing::info!(
                     client_id = %self.client_id, %partition, partitions = known.len(),
                     transactional_id = %open.transactional_id, producer_id,
-                    open_for_s = open_ms / 1000, aborted_in_s = seconds_left(open, self.now_ms),
+                    open_for_s = open_ms / 1000,
+                    aborted_in_s = seconds_left(open, self.now_ms, self.grace_ms),
                     "A reader of what is committed waits for the end of a transaction"
                 );
             }

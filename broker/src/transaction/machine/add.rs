@@ -32,7 +32,7 @@ impl Machine {
             for (topic, partitions) in &add.partitions {
                 next.partitions.entry(owned_str(topic)).or_default().extend(partitions);
             }
-            let at_ms = now.ms.saturating_add(i64::from(next.timeout_ms));
+            let at_ms = self.abort_deadline_ms(now, i64::from(next.timeout_ms));
             if let Err(TooLarge) = self.write_if_it_fits(out, &add.transactional_id, next) {
                 tracing::warn!(
                     transactional_id = %add.transactional_id,

@@ -65,6 +65,7 @@ mod tests {
     fn coordinator(log: &Arc<MemoryLog>) -> TransactionCoordinator {
         let config = TransactionConfig {
             timeout_ms_max: 900_000,
+            abort_grace_ms: 10_000,
             id_expiration_ms: i64::MAX,
             cleanup_interval_ms: 3_600_000,
             topic_partitions: 1,

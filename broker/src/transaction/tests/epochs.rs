@@ -49,7 +49,7 @@ fn reach(world: &mut World, state: &str) -> Producer {
         _ => assert_eq!(world.add(producer, 0), DONE),
     }
     match state {
-        "timed out" => world.pass(TIMEOUT_MS.into()),
+        "timed out" => world.pass(ABORTED_AFTER_MS),
         "CompleteCommit by an old client" => {
             world.end(producer, Decision::Commit).unwrap_err();
         }
@@ -166,7 +166,7 @@ fn who_is_late_with_the_last_epoch_gets_another_id() {
         let mut world = World::with_last_epoch(0);
         let producer = world.begin();
         assert_eq!(world.add(producer, 0), DONE);
-        world.pass(TIMEOUT_MS.into());
+        world.pass(ABORTED_AFTER_MS);
         world.finish();
         let mut go_on = || match begins_anew {
             true => world.init(Some(producer)),

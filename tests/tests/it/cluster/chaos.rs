@@ -20,6 +20,7 @@ use tests::network::Network;
 use tests::numbers::Numbers;
 use tests::stalls::DefaultClients;
 use tests::topics::create_topic;
+use tests::transactions::ABORT_GRACE_KEY;
 
 use self::faults::{Fault, Machines};
 
@@ -42,6 +43,7 @@ const QUICK: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "3000"),
+    (ABORT_GRACE_KEY, "100"),
     ("transaction.state.log.replication.factor", "3"),
 ];
 

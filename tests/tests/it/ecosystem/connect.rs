@@ -1,4 +1,5 @@
-//! Kafka Connect with `exactly.once.source.support`: a source that is killed in the middle of a transaction.
+//! Kafka Connect with `exactly.once.source.support`: a source that commits after its transaction timeout and is
+//! killed in the middle of a transaction.
 
 use tests::barnabas::Node;
 use tests::client::Client;

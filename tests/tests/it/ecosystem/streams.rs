@@ -5,7 +5,7 @@ use tests::barnabas::Node;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::process::Process;
 use tests::tool::run;
-use tests::transactions::has_transaction;
+use tests::transactions::{ABORT_GRACE_KEY, has_transaction};
 use tests::word_count::{BROKER_ASSIGNS, WordCount};
 
 const KILLS: usize = 5;
@@ -29,7 +29,7 @@ fn freeze_for_longer_than_a_transaction(
 
 #[test]
 fn a_word_count_is_killed_and_frozen_and_counts_each_word_once() {
-    let node = Node::new();
+    let node = Node::new().with(ABORT_GRACE_KEY, "100");
     let bootstrap = node.bootstrap();
     let broker = node.start();
     let mut count = WordCount::new(&bootstrap, node.scratch());

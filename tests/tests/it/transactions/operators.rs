@@ -147,7 +147,9 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
     }
     let seconds = told.split_once("aborted_in_s=").map(|(_, rest)| rest);
     let seconds = seconds.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    assert!(seconds.is_some_and(|seconds| (1..=TIMEOUT_MS / 1_000).contains(&seconds)), "{told}");
+    let default_grace_s = 10;
+    let expected = 1..=TIMEOUT_MS / 1_000 + default_grace_s;
+    assert!(seconds.is_some_and(|seconds| expected.contains(&seconds)), "{told}");
     assert_lines(
         &metrics(&address),
         &[

@@ -1,15 +1,18 @@
 //! What clients lean on in transactions, each on the wire as they speak it.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use protocol_codec::messages::{describe_producers, list_transactions, offset_fetch};
 use protocol_codec::wire::Records;
 use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::clock::Clock;
+use tests::cluster::wait_until;
 use tests::coordinator::{OF_GROUP, OF_TRANSACTION, eventually, settled, wait_for_coordinator};
 use tests::environment::rounds;
 use tests::topics::create_topic;
-use tests::transactions::{Producer, describe};
+use tests::transactions::{ABORT_GRACE_KEY, Producer, describe};
 
 const TOPIC: &str = "promises";
 const GROUP: &str = "promises";
@@ -161,7 +164,7 @@ fn a_producer_that_was_quiet_for_a_week_goes_on() {
 /// Offsets in an open transaction hold back whoever reads them next; its timeout frees them.
 #[test]
 fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
-    let node = Node::new();
+    let node = Node::new().with(ABORT_GRACE_KEY, "100");
     let (broker, mut client) = start(&node);
     wait_for_coordinator(&mut client, OF_TRANSACTION, "dead");
     let nobody = Producer::nobody("dead");
@@ -187,5 +190,23 @@ fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
     assert_eq!(offset, Some(-1));
     assert_eq!(&*describe(&mut client, "dead").transaction_state, "CompleteAbort");
     assert_eq!(dead.end(&mut client, 4, true), ErrorCode::ProducerFenced.code());
+    broker.stop();
+}
+
+/// Kafka Connect commits every 60 s and uses a timeout of 60 s, so each of its commits is slightly late.
+#[test]
+fn a_commit_within_the_grace_period_succeeds() {
+    let node = Node::new().with(ABORT_GRACE_KEY, "600000");
+    let (broker, mut client) = start(&node);
+    wait_for_coordinator(&mut client, OF_TRANSACTION, "late");
+    let producer =
+        eventually(|| Producer::nobody("late").init_with_timeout(&mut client, 4, 1).ok());
+    let mut producer = producer.expect("the coordinator loads");
+    write(&mut client, &mut producer);
+    let started_ms = describe(&mut client, "late").transaction_start_time_ms;
+    let late = UNIX_EPOCH + Duration::from_millis(started_ms.unsigned_abs() + 200);
+    wait_until("the transaction is past its timeout", || (SystemTime::now() > late).then_some(()));
+    assert_eq!(producer.end(&mut client, 4, true), NONE);
+    assert_eq!(&*describe(&mut client, "late").transaction_state, "CompleteCommit");
     broker.stop();
 }

@@ -179,6 +179,8 @@ const SHOWN: &[(&str, &str, &str)] = &[
       transaction.state.log.num.partitions transaction.state.log.segment.bytes",
      "broker/src/transaction/tests/served.rs",
      "the_topic_is_made_and_timeouts_are_allowed_as_configured"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms",
+     "tests/tests/it/transactions/promises.rs", "a_commit_within_the_grace_period_succeeds"),
     ("transaction.remove.expired.transaction.cleanup.interval.ms transactional.id.expiration.ms",
      "broker/src/transaction/tests.rs", "idle_ids_go_only_where_there_are_very_many"),
     ("errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.copy.record.enable \
