@@ -390,21 +390,22 @@ fn the_last_epoch_is_given_to_no_producer() {
 }
 
 #[test]
-fn idle_ids_go_only_where_there_are_very_many() {
+fn an_idle_id_expires_unless_its_transaction_is_unfinished() {
     let mut world = World::new();
-    let begin = |world: &mut World, number: i32| {
-        let (transactional_id, timeout_ms) = (format!("id-{number}").into(), TIMEOUT_MS);
-        let new_producer_id = Some(number.into());
-        let init = Init { transactional_id, timeout_ms, producer: None, new_producer_id };
-        assert!(world.ask(|token| Event::Init(token, init)).is_ok());
-    };
-    (0..20_000).for_each(|number| begin(&mut world, number));
+    let producer = world.begin();
+    world.pass(WEEK_MS - 1);
+    assert_eq!(world.add(producer, 0), DONE);
+    assert!(world.end(producer, Decision::Commit).is_err());
     world.pass(WEEK_MS);
-    assert_eq!(world.machine.transactions.len(), 20_000);
-    (20_000..20_010).for_each(|number| begin(&mut world, number));
+    assert_eq!(world.state(), TransactionState::Prepare(Decision::Commit));
+    world.finish();
+    world.pass(WEEK_MS - 1);
+    // The next check is one cleanup interval after the last one.
     world.pass(3_600_000 - 1);
-    assert_eq!(world.machine.transactions.len(), 20_010);
+    assert_eq!(world.state(), TransactionState::Complete(Decision::Commit));
     world.pass(1);
-    assert_eq!(world.machine.transactions.len(), 20_000);
-    assert!(world.machine.transactions.get("id-20009").is_some(), "it is not idle");
+    assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    world.restart();
+    assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.machine.next_deadline(), None, "an empty shard needs no timer");
 }

@@ -39,5 +39,5 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .not_applicable(reasons::TWO_PHASE_COMMIT,
         "Whether transactions may wait for an outside coordinator."),
     int("transactional.id.expiration.ms").default("604800000").min(1).acted(
-        "How long an unused transactional id is remembered at least, where there are very many."),
+        "How long the coordinator keeps a transactional ID that has no open transaction and is not used."),
 ];

@@ -17,7 +17,6 @@ use tests::transactions::{ABORT_GRACE_KEY, Producer, describe};
 const TOPIC: &str = "promises";
 const GROUP: &str = "promises";
 const NONE: i16 = ErrorCode::None.code();
-const A_WEEK_AND_A_DAY_S: i64 = 8 * 24 * 3_600;
 
 fn start(node: &Node) -> (Barnabas, Client) {
     let broker = node.start();
@@ -136,28 +135,36 @@ fn a_producer_that_asks_again_for_its_epoch_is_fenced_by_a_rival_only() {
 }
 
 #[test]
-fn a_producer_that_was_quiet_for_a_week_goes_on() {
+fn an_idle_transactional_id_expires() {
     let clock = Clock::new();
     let runner = clock.runner();
     let runner: Vec<&str> = runner.iter().map(String::as_str).collect();
-    let interval = "transaction.remove.expired.transaction.cleanup.interval.ms";
-    let node = Node::new().run_by(&runner).with(interval, "1");
+    let node = Node::new()
+        .run_by(&runner)
+        .with("transactional.id.expiration.ms", "3600000")
+        .with("transaction.remove.expired.transaction.cleanup.interval.ms", "10");
     let (broker, mut client) = start(&node);
-    let mut producer = Producer::begin(&mut client, "quiet");
-    write(&mut client, &mut producer);
-    assert_eq!(producer.end(&mut client, 4, true), NONE);
-    clock.set(A_WEEK_AND_A_DAY_S);
-    // Each of these finds that it is time to look for ids that nobody uses.
-    for _ in 0..3 {
-        let _ = Producer::begin(&mut client, "busy");
-    }
-    write(&mut client, &mut producer);
-    broker.kill();
-    let broker = node.start();
-    let mut client = Client::connect(&broker.bootstrap());
-    wait_for_coordinator(&mut client, OF_TRANSACTION, "quiet");
-    assert_eq!(settled(|| producer.end(&mut client, 4, true)), NONE);
-    assert_eq!(poll(&mut client, 0).0, 4);
+    let mut open = Producer::begin(&mut client, "open");
+    write(&mut client, &mut open);
+    let mut idle = Producer::begin(&mut client, "idle");
+    write(&mut client, &mut idle);
+    assert_eq!(idle.end(&mut client, 4, true), NONE);
+    assert_eq!(&*describe(&mut client, "idle").transaction_state, "CompleteCommit");
+
+    clock.set(2 * 3_600);
+    let not_found = ErrorCode::TransactionalIdNotFound.code();
+    wait_until("the ID expires", || {
+        (describe(&mut client, "idle").error_code == not_found).then_some(())
+    });
+    let unknown = ErrorCode::InvalidProducerIdMapping.code();
+    assert_eq!(idle.add_partition(&mut client, 3, TOPIC), unknown);
+    assert_eq!(idle.append(&mut client, 12, TOPIC, &[(0, b"v".to_vec())]), unknown);
+    assert_eq!(idle.end(&mut client, 4, false), unknown);
+    // librdkafka recovers by sending InitProducerId with its old producer ID (KIP-360).
+    let mut next = idle.init(&mut client, 4).expect("a new producer ID");
+    assert_ne!(next.id, idle.id);
+    write(&mut client, &mut next);
+    assert_eq!(open.end(&mut client, 4, true), NONE);
     broker.stop();
 }
 

@@ -182,7 +182,7 @@ const SHOWN: &[(&str, &str, &str)] = &[
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms",
      "tests/tests/it/transactions/promises.rs", "a_commit_within_the_grace_period_succeeds"),
     ("transaction.remove.expired.transaction.cleanup.interval.ms transactional.id.expiration.ms",
-     "broker/src/transaction/tests.rs", "idle_ids_go_only_where_there_are_very_many"),
+     "tests/tests/it/transactions/promises.rs", "an_idle_transactional_id_expires"),
     ("errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.copy.record.enable \
       errors.deadletterqueue.group.enable errors.deadletterqueue.topic.name \
       errors.deadletterqueue.topic.name.prefix share.auto.offset.reset share.delivery.count.limit \
