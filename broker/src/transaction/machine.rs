@@ -36,8 +36,9 @@ use crate::coordinator::owned::owned_str;
 use crate::coordinator::timer::Timers;
 use crate::coordinator::{Limits, StateMachine};
 
-/// How long a request waits for the end of a transaction that is decided: a leader may be away.
-pub const PATIENCE_MS: i64 = 5_000;
+/// How long a request waits for the markers of a decided transaction, which take long only if a partition is
+/// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
+pub const PATIENCE_MS: i64 = 2_000;
 
 /// By how much a record grows at most until its transaction has ended: what is known of the next producer.
 const ENDING_BYTES_MAX: usize = 64;
