@@ -1,9 +1,11 @@
-//! DescribeProducers: the producers that a partition remembers (KIP-664).
+//! DescribeProducers: the producers that a replica of a partition remembers (KIP-664).
+//!
+//! Followers respond too, so that `kafka-transactions.sh describe-producers --broker-id` can compare replicas.
 
 use std::collections::HashSet;
 
-use controller::ApiError;
 use controller::state::topic_name;
+use controller::{ApiError, MetadataImage};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_producers::{
     PartitionResponse, ProducerState, Request, Response, TopicRequest, TopicResponse,
@@ -13,13 +15,14 @@ use storage::log::producer_state::ProducerStateEntry;
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::error_mapping::{NOT_HOSTED, ToErrorCode};
+use crate::handlers::absent::absent_by_name;
 use crate::handlers::submit::{code_and_message, denied};
 use crate::replication::Lookup;
 use crate::replication::replica_manager::Topics;
 use crate::security::{Operation, Resource};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let replicas = broker.replicas().topics();
+    let (image, replicas) = (broker.image(), broker.replicas().topics());
     // A few bytes ask for thousands of producers: each partition is described once.
     let mut told = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -28,7 +31,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         let refusal = refusal(broker, context, name);
         let describe = |partition: &i32| match &refusal {
             Some(error) => failed(*partition, error.clone()),
-            None => describe(&replicas, name, *partition),
+            None => describe(&image, &replicas, name, *partition),
         };
         let partitions: Vec<_> = new.map(describe).collect();
         if !partitions.is_empty() {
@@ -47,16 +50,28 @@ fn refusal(broker: &Broker, context: &RequestContext, topic: &str) -> Option<Api
     (!broker.allows(context, Operation::Read, resource)).then(|| denied(resource))
 }
 
-fn describe(replicas: &Topics, topic: &str, partition_index: i32) -> PartitionResponse {
-    let unknown = ErrorCode::UnknownTopicOrPartition;
+fn describe(
+    image: &MetadataImage,
+    replicas: &Topics,
+    topic: &str,
+    partition_index: i32,
+) -> PartitionResponse {
     let partition = match replicas.partition(topic, partition_index) {
         Lookup::Here(partition) => partition,
-        Lookup::NotHere => return failed(partition_index, ApiError::bare(unknown)),
-        Lookup::UnknownTopic => {
-            return failed(partition_index, ApiError::new(unknown, NOT_HOSTED));
+        Lookup::UnknownTopic if image.topics.by_name(topic).is_none() => {
+            let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, NOT_HOSTED);
+            return failed(partition_index, error);
+        }
+        Lookup::NotHere | Lookup::UnknownTopic => {
+            let error = absent_by_name(image, topic, partition_index);
+            return failed(partition_index, ApiError::bare(error));
         }
     };
-    match partition.leader_log(-1) {
+    match partition.any_log(-1) {
+        // Reading the producers would block on the hung disk.
+        Ok((log, _)) if log.is_blocked() => {
+            failed(partition_index, ApiError::bare(ErrorCode::NotLeaderOrFollower))
+        }
         Ok((log, _)) => {
             let active_producers = log.active_producers().iter().map(producer).collect();
             PartitionResponse { partition_index, active_producers, ..Default::default() }

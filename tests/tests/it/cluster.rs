@@ -6,6 +6,7 @@
 
 mod chaos;
 mod deleted_topics;
+mod describe_producers;
 mod drain;
 mod fetching;
 mod full_disk;
