@@ -311,6 +311,10 @@ pub struct ControllerConfig {
     pub metadata_log_max_record_bytes_between_snapshots: Option<u64>,
     pub broker_heartbeat_interval_ms: u64,
     pub broker_session_timeout_ms: i64,
+    /// `controlled.shutdown.enable`
+    pub controlled_shutdown: bool,
+    /// `barnabas.shutdown.redirect.ms`
+    pub shutdown_redirect_ms: u64,
     /// Whom the cluster gets if it has never heard of them.
     pub first_users: Vec<FirstUser>,
 }

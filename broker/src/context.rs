@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
+use tokio::sync::watch;
 
 use crate::config::SecurityProtocol;
 use crate::dispatch::Serves;
@@ -53,6 +54,8 @@ pub struct ConnectionInfo {
     is_held: AtomicBool,
     /// What its client uses of the broker.
     pub account: Account,
+    /// See [`ConnectionInfo::count_as_client`].
+    client: OnceLock<watch::Receiver<()>>,
     /// What is to end with the connection.
     kept: OnceLock<Box<dyn Any + Send + Sync>>,
 }
@@ -106,6 +109,7 @@ impl ConnectionInfo {
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
             account: Account::default(),
+            client: OnceLock::new(),
             kept: OnceLock::new(),
         }
     }
@@ -162,6 +166,13 @@ impl ConnectionInfo {
     /// The peer's address as Kafka shows it to clients: `/127.0.0.1`.
     pub fn client_host(&self) -> StrBytes {
         StrBytes::from(format!("/{}", self.peer.ip()))
+    }
+
+    /// Subscribes this connection to `clients` until it ends, unless it is on a controller listener.
+    pub fn count_as_client(&self, clients: &watch::Sender<()>) {
+        if self.kind == ListenerKind::Broker {
+            self.client.get_or_init(|| clients.subscribe());
+        }
     }
 
     /// Has something dropped when the connection ends. The first time counts.

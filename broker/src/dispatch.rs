@@ -459,6 +459,14 @@ fn end(
     mut answer: impl Answer,
     asker: Asker,
 ) -> Result<Answered, Fault> {
+    // Other brokers send these requests too.
+    let is_handshake = matches!(
+        context.api_key,
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+    );
+    if asker == Asker::Client && !is_handshake {
+        context.connection.count_as_client(&broker.net().clients);
+    }
     let mut throttle = broker.client_quotas().record(&Usage {
         connection: &context.connection,
         client_id: context.client_id.as_deref().unwrap_or_default(),

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use tokio::sync::watch;
 
 pub mod budget;
 pub mod buffers;
@@ -61,6 +62,8 @@ pub struct NetContext {
     pub refusals: Refusals,
     /// Requests that have started and wait for something.
     pub waiting: AtomicUsize,
+    /// Each client connection holds a receiver, so `closed()` completes when no client is connected.
+    pub clients: watch::Sender<()>,
     settings: ArcSwap<NetSettings>,
     connections: AtomicU64,
     draining: AtomicBool,
@@ -121,6 +124,7 @@ impl NetContext {
             open_connections,
             refusals: Refusals::default(),
             waiting: AtomicUsize::new(0),
+            clients: watch::Sender::new(()),
             settings: ArcSwap::from_pointee(settings),
             connections: AtomicU64::new(0),
             draining: AtomicBool::new(false),

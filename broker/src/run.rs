@@ -5,9 +5,9 @@
 //! if the last stop was unclean, and is unfenced; only then clients are served. Until it has registered
 //! they are refused.
 //!
-//! Stop: other brokers take over what this one leads, if there are any; no more connections and
-//! requests; what is under way finishes; the controller stops, then the logs are closed and marked
-//! clean. A node that still waits for its cluster stops in the same way.
+//! Stop: other brokers take over what this one leads, if there are any, and it redirects its clients to
+//! them; no more connections and requests; what is under way finishes; the controller stops, then the logs
+//! are closed and marked clean. A node that still waits for its cluster stops in the same way.
 
 mod disk_monitor;
 mod follow;

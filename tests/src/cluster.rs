@@ -21,6 +21,9 @@ use crate::secured::Access;
 /// The ids of the nodes.
 pub const NODES: [i32; 3] = [1, 2, 3];
 
+/// The broker key that sets how long a stopping broker redirects its clients.
+pub const REDIRECT_KEY: &str = "barnabas.shutdown.redirect.ms";
+
 /// Between two questions of the same kind, so that asking is no load.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -221,12 +224,19 @@ impl Cluster {
             self.broker(*id).process().signal(Signal::TERM);
         }
         for id in ids {
-            let mut broker = self.take(*id);
-            let status = broker.process().wait_for_end();
-            let said = broker.process().output();
-            self.members[index(*id)].said = said;
-            assert!(status.success(), "the controlled shutdown of node {id} ended with {status}");
+            self.wait_until_stopped(*id);
         }
+    }
+
+    /// Waits until a node that has received SIGTERM exits.
+    ///
+    /// # Panics
+    /// If its exit code is not 0.
+    pub fn wait_until_stopped(&mut self, id: i32) {
+        let mut broker = self.take(id);
+        let status = broker.process().wait_for_end();
+        self.members[index(id)].said = broker.process().output();
+        assert!(status.success(), "the controlled shutdown of node {id} ended with {status}");
     }
 
     /// SIGSTOP: the node holds its connections and answers nothing.
@@ -322,6 +332,8 @@ pub fn configured(node: Node, id: i32, controllers: &[String; 3]) -> Node {
         .with("default.replication.factor", "3")
         .with("min.insync.replicas", "2")
         .with("offsets.topic.replication.factor", "3")
+        // Otherwise every stop with a connected client takes 3 s. Tests of the shutdown override this.
+        .with(REDIRECT_KEY, "0")
 }
 
 fn index(id: i32) -> usize {

@@ -439,6 +439,8 @@ impl<'a> Reader<'a> {
                 .map(|_| self.unsigned(SNAPSHOT_BYTES)),
             broker_heartbeat_interval_ms: self.unsigned("broker.heartbeat.interval.ms"),
             broker_session_timeout_ms: self.number("broker.session.timeout.ms"),
+            controlled_shutdown: self.flag("controlled.shutdown.enable"),
+            shutdown_redirect_ms: self.unsigned("barnabas.shutdown.redirect.ms"),
             first_users: self.first_users()?,
         })
     }

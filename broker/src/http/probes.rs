@@ -22,14 +22,14 @@ pub(super) async fn health() -> &'static str {
 
 /// Whether it serves clients or, if it is only a controller, follows a quorum that has a leader.
 pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, &'static str) {
-    let is_fenced = || match broker.image().brokers.get(broker.node_id()) {
-        Some(registered) => registered.fenced,
+    let is_inactive = || match broker.image().brokers.get(broker.node_id()) {
+        Some(registered) => !registered.is_active(),
         None => broker.config().roles.is_broker(),
     };
     if broker.controller().leader().is_none() {
         (StatusCode::SERVICE_UNAVAILABLE, "this node knows no active controller\n")
-    } else if is_fenced() {
-        (StatusCode::SERVICE_UNAVAILABLE, "this node is fenced\n")
+    } else if is_inactive() {
+        (StatusCode::SERVICE_UNAVAILABLE, "this node is fenced or shutting down\n")
     } else {
         (StatusCode::OK, "ready\n")
     }

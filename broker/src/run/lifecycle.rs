@@ -12,7 +12,7 @@ use protocol_codec::{ErrorCode, Uuid};
 use storage::LogManager;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::startup::StartError;
 use crate::broker::BrokerEpoch;
@@ -34,6 +34,19 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// have to be closed within them too.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The least time that a shutdown waits to be fenced after it has redirected its clients.
+const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the heartbeats ask of the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    /// Move the leaders away, but keep this broker unfenced, so that Metadata responses still list it.
+    Redirecting,
+    /// Move the leaders away and fence this broker.
+    Leaving,
+}
+
 /// Who this broker is to the cluster.
 #[derive(Debug)]
 pub(super) struct Membership {
@@ -51,7 +64,7 @@ pub(super) struct Membership {
 /// A broker that is registered and gives signs of life until this is dropped.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
-    wish: watch::Sender<BrokerWish>,
+    phase: watch::Sender<Phase>,
     /// What the controller answered last.
     state: watch::Receiver<Option<HeartbeatState>>,
     beating: JoinHandle<()>,
@@ -60,11 +73,11 @@ pub(super) struct Lifecycle {
 impl Lifecycle {
     /// Waits until the broker is unfenced, which has registered.
     pub(super) async fn begin(membership: Membership) -> Result<Self, StartError> {
-        let (wish, wishes) = watch::channel(BrokerWish::Serve);
+        let (phase, phases) = watch::channel(Phase::Serving);
         let (answers, state) = watch::channel(None);
         let controller = membership.controller.clone();
-        let beating = tokio::spawn(membership.beat(wishes, answers));
-        let mut lifecycle = Self { wish, state, beating };
+        let beating = tokio::spawn(membership.beat(phases, answers));
+        let mut lifecycle = Self { phase, state, beating };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {
             // Heartbeats end only with the controller, which says why.
@@ -73,28 +86,51 @@ impl Lifecycle {
         Ok(lifecycle)
     }
 
-    /// Has other brokers lead what this one leads, if there are any that can and it takes no longer
-    /// than a stop may take.
-    pub(super) async fn end(&mut self, replicas: &ReplicaManager) {
+    /// Performs a controlled shutdown: moves the leaders to other brokers, redirects clients, and waits to be fenced.
+    ///
+    /// The broker stays in the metadata for `redirect_time`, or until `end_redirect` completes. librdkafka hangs in
+    /// `send_offsets_to_transaction` if its coordinator leaves the metadata before it has returned NOT_COORDINATOR.
+    pub(super) async fn end(
+        &mut self,
+        replicas: &ReplicaManager,
+        redirect_time: Duration,
+        end_redirect: impl Future<Output = ()>,
+    ) {
         let leaving = replicas.resign().await;
-        self.wish.send_replace(BrokerWish::ShutDown);
-        let may_go =
-            |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
         let producers_go_on = async {
             leaving.is_done().await;
             replicas.handover().end();
             pending().await
         };
-        let may_stop = async {
-            tokio::select! {
-                state = self.state.wait_for(may_go) => drop(state),
-                () = producers_go_on => {}
-            }
-        };
-        if timeout(HANDOVER_TIMEOUT, may_stop).await.is_err() {
-            tracing::warn!("Stopping although other brokers have not taken over everything");
+        tokio::select! {
+            biased;
+            () = self.leave(redirect_time, end_redirect) => {}
+            () = producers_go_on => {}
         }
         replicas.handover().end();
+    }
+
+    async fn leave(&mut self, redirect_time: Duration, end_redirect: impl Future<Output = ()>) {
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        if !redirect_time.is_zero() {
+            self.phase.send_replace(Phase::Redirecting);
+            let is_over = |state: &Option<HeartbeatState>| {
+                state.is_some_and(|state| state.fenced || state.may_shut_down)
+            };
+            tokio::select! {
+                biased;
+                state = self.state.wait_for(is_over) => drop(state),
+                () = end_redirect => {}
+                () = sleep(redirect_time) => {}
+            }
+        }
+        self.phase.send_replace(Phase::Leaving);
+        let deadline = deadline.max(Instant::now() + FENCING_TIMEOUT);
+        let may_go =
+            |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
+        if timeout_at(deadline, self.state.wait_for(may_go)).await.is_err() {
+            tracing::warn!("Stopping although other brokers have not taken over everything");
+        }
     }
 }
 
@@ -169,14 +205,14 @@ impl Membership {
     /// Sends heartbeats until the controller of this node stops.
     async fn beat(
         self,
-        mut wishes: watch::Receiver<BrokerWish>,
+        mut phases: watch::Receiver<Phase>,
         answers: watch::Sender<Option<HeartbeatState>>,
     ) {
         let patience = self.heartbeat_interval.max(PATIENCE_MIN);
         let mut links = self.connectivity.subscribe();
         loop {
-            let wish = *wishes.borrow_and_update();
             let known = self.controller.image();
+            let wish = self.wish(*phases.borrow_and_update(), &known);
             // The answer waits until this node shows what it speaks of. That may take long; the next
             // sign of life must not.
             let Ok(answer) =
@@ -213,8 +249,20 @@ impl Membership {
                 () = self.access_changed(&known) => {}
                 _changed = links.changed() => {}
                 // An error: nobody waits for this broker any more.
-                wish = wishes.changed() => if wish.is_err() { return },
+                phase = phases.changed() => if phase.is_err() { return },
             }
+        }
+    }
+
+    /// Returns what to request in the next heartbeat. The first `ShutDown` moves the leaders and the second one
+    /// fences the broker, so a redirecting broker sends only the first.
+    fn wish(&self, phase: Phase, image: &MetadataImage) -> BrokerWish {
+        let own = image.brokers.get(self.registration.broker_id);
+        let has_handed_over = own.is_some_and(|own| own.in_controlled_shutdown);
+        match phase {
+            Phase::Serving => BrokerWish::Serve,
+            Phase::Redirecting if has_handed_over => BrokerWish::Serve,
+            Phase::Redirecting | Phase::Leaving => BrokerWish::ShutDown,
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::settings;
 use super::startup::{Node, StartError};
+use crate::broker::Broker;
 
 /// How long requests that wait for something may go on.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -114,10 +115,34 @@ pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartErro
     }
 }
 
+/// Waits until no client is connected, or no other broker is left to redirect clients to.
+async fn nothing_to_redirect(broker: &Broker) {
+    loop {
+        let image = broker.image();
+        if !image.brokers.iter().any(|other| other.id != broker.node_id() && other.is_active()) {
+            return;
+        }
+        tokio::select! {
+            () = broker.net().clients.closed() => return,
+            applied = broker.controller().applied(image.last_applied.index + 1) => {
+                if applied.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
 /// Stops everything in order.
 pub(super) async fn stop(mut node: Node) {
-    if let Some(lifecycle) = &mut node.lifecycle {
-        lifecycle.end(node.broker.replicas()).await;
+    let config = node.broker.config();
+    if config.controller.controlled_shutdown
+        && let Some(lifecycle) = &mut node.lifecycle
+    {
+        let redirect_time = Duration::from_millis(config.controller.shutdown_redirect_ms);
+        lifecycle
+            .end(node.broker.replicas(), redirect_time, nothing_to_redirect(&node.broker))
+            .await;
     }
     for task in &node.accepting {
         task.abort();
@@ -139,7 +164,7 @@ pub(super) async fn stop(mut node: Node) {
         epoch => epoch,
     };
     let (logs, scrubber) = (node.logs.clone(), node.scrubber);
-    let log_dirs = settings::data_dirs(&node.broker.config()).log_dirs;
+    let log_dirs = settings::data_dirs(&config).log_dirs;
     let close = move || {
         // From here on only a successful fsync proves that the logs are complete.
         for dir in &log_dirs {

@@ -35,7 +35,8 @@ pub(super) fn decide(
     let state = HeartbeatState { caught_up, fenced: broker.fenced, may_shut_down: false };
     match heartbeat.wish {
         BrokerWish::ShutDown => Ok(shut_down(image, broker, state, context, out)),
-        // A shutdown is final within a broker epoch, so this heartbeat was delayed.
+        // A shutdown is final within a broker epoch. This heartbeat was delayed, or only renews the session while
+        // the broker redirects its clients.
         BrokerWish::Serve if broker.in_controlled_shutdown => Ok(state),
         // It is unfenced at its next heartbeat, without them.
         BrokerWish::Serve if lose_directories(image, broker, heartbeat, context, out) => Ok(state),

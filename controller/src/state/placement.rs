@@ -100,7 +100,8 @@ impl Racks {
         let mut unfenced = 0;
         for broker in brokers.iter() {
             let rack = by_name.entry(broker.rack.clone()).or_default();
-            if broker.fenced {
+            // A broker in controlled shutdown cannot lead, and is about to be fenced.
+            if !broker.is_active() {
                 rack.fenced.brokers.push(broker.id);
             } else {
                 rack.unfenced.brokers.push(broker.id);

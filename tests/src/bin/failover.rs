@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use tests::client::Client;
-use tests::cluster::{Cluster, NODES};
+use tests::cluster::{Cluster, NODES, REDIRECT_KEY};
 use tests::load::measure::median;
 use tests::numbered::Numbered;
 use tests::topics::create_topic;
@@ -53,7 +53,7 @@ fn leader(cluster: &Cluster) -> i32 {
 
 /// Seconds without an acknowledged record.
 fn silence(strike: Strike) -> f64 {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = Cluster::start(&[(REDIRECT_KEY, "3000")]);
     let bootstrap = cluster.bootstrap();
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 1, &[]);
     let mut load = Numbered::new(&bootstrap, TOPIC, 1);

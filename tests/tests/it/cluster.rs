@@ -20,6 +20,7 @@ mod moved;
 mod network_faults;
 mod rejoin;
 mod roles;
+mod shutdown;
 mod status;
 mod strangers;
 mod tools;

@@ -15,8 +15,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("broker.session.timeout.ms").default("9000").acted(
         "A broker that has not been heard of for this long is fenced. \
          A node of a cluster uses 6000 unless this key or broker.heartbeat.interval.ms is set."),
-    boolean("controlled.shutdown.enable").default("true").known(
-        "Whether leadership is handed over before the broker stops. It always is here."),
+    boolean("controlled.shutdown.enable").default("true").acted(
+        "Whether a stopping broker first moves its leaders to other brokers and redirects its clients. \
+         If false, the controller elects new leaders after the broker has stopped."),
     list("controller.listener.names").required().valid(Valid::NonEmptyList).acted(
         "Listeners that carry the traffic of the metadata quorum. Clients are not served there."),
     long("controller.performance.always.log.threshold.ms").default("2000").min(0)

@@ -38,6 +38,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long after a scrub the next one begins: it compares every sealed file with the sum in \
          barnabas-sealed and logs what is damaged. The first one begins an hour after the start, or \
          after this time if it is less. -1: never."),
+    long("barnabas.shutdown.redirect.ms").default("3000").min(0).acted(
+        "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
+         new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),
     string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).acted(
         "How far compressed batches are validated. full: every record, as Kafka does. header: \
          the batch header and its checksum only."),

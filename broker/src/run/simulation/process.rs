@@ -265,7 +265,8 @@ impl World {
         self.serve(&process);
 
         process.stop_wanted.notified().await;
-        lifecycle.end(&process.replicas).await;
+        let redirect_time = if self.one_in(3) { self.up_to(1_500) } else { Duration::ZERO };
+        lifecycle.end(&process.replicas, redirect_time, std::future::pending()).await;
         self.stop_now(process.node, Stop::Clean, process.downtime.get());
     }
 

@@ -86,6 +86,7 @@ fn node(id: usize, role: &str, voters: &str) -> Node {
         .with("controller.quorum.voters", voters)
         .with("controller.listener.names", "CONTROLLER")
         .with("broker.session.timeout.ms", LONG_SESSION_MS)
+        .with(tests::cluster::REDIRECT_KEY, "0")
 }
 
 #[test]
