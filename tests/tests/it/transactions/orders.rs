@@ -164,9 +164,8 @@ fn is_different_on_purpose(
 ) -> bool {
     let is_over = matches!(state, State::CompleteCommit | State::CompleteAbort);
     match (what, who) {
-        // Kafka aborts the open transaction, whoever asks, and fences who asks again as it told him to. Here
-        // its own producer goes on, and who was fenced is told so and aborts nothing.
-        (Call::Init, who) => state == State::Ongoing && who != Caller::Nobody,
+        // Kafka aborts the open transaction even for a producer with the wrong epoch. Barnabas only fences it.
+        (Call::Init, Caller::Older | Caller::Newer) => state == State::Ongoing,
         // Kafka takes a transaction's records from nobody, as if they belonged to none.
         (Call::Produce, Caller::Nobody) => true,
         // Kafka takes whoever has the epoch before this one for its producer that repeats itself.
