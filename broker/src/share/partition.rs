@@ -46,6 +46,23 @@ impl Settings {
     pub fn goes_alone(&self, delivery: i16) -> bool {
         self.deliveries_max > 2 && delivery >= self.deliveries_max
     }
+
+    /// Returns how many records of `batch` one fetch may acquire after `deliveries` failed deliveries, or `None` if
+    /// there is no limit yet. As in Kafka, throttling starts at half of the delivery limit, and each further failure
+    /// halves the number, so that a poison record takes fewer and fewer other records with it.
+    fn throttled_size(&self, batch: InFlightBatch, deliveries: i16) -> Option<i64> {
+        let threshold = (self.deliveries_max - self.deliveries_max / 2).max(2);
+        let halvings = u32::try_from(i32::from(deliveries) - i32::from(threshold)).ok()? + 1;
+        Some((batch.last - batch.first + 1).checked_shr(halvings).unwrap_or(0).max(1))
+    }
+}
+
+/// The offsets that were first delivered together, extended to whole batches of the log. Redelivery is throttled
+/// relative to their number. After a leader change, each persisted state batch is one in-flight batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct InFlightBatch {
+    first: i64,
+    last: i64,
 }
 
 /// A row of records that go the same way.
@@ -54,6 +71,8 @@ struct Record {
     /// How often it was handed out.
     deliveries: i16,
     state: State,
+    /// `None` before the first delivery and after the last one, so that finished neighbours merge into one run.
+    batch: Option<InFlightBatch>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,7 +154,15 @@ const NEVER: i64 = i64::MAX;
 impl Record {
     /// Accepted, or no record at all. These are all alike, so that behind a slow record they are one row, here and in
     /// what the coordinator writes with each acknowledgement.
-    const DONE: Record = Record { deliveries: 1, state: State::Acknowledged };
+    const DONE: Record = Record { deliveries: 1, state: State::Acknowledged, batch: None };
+
+    const UNDELIVERED: Record = Record { deliveries: 0, state: State::FREE, batch: None };
+
+    /// Returns this record in another state, with the same delivery count.
+    fn with_state(&self, state: State) -> Record {
+        let batch = self.batch.filter(|_| !state.is_final());
+        Record { deliveries: self.deliveries, state, batch }
+    }
 }
 
 impl State {
@@ -191,8 +218,7 @@ impl SharePartition {
             return;
         }
         // Nothing was written of what lies between: nobody has said anything of it.
-        let untouched = Record { deliveries: 0, state: State::FREE };
-        self.records.set(self.end, first - 1, untouched);
+        self.records.set(self.end, first - 1, Record::UNDELIVERED);
         let deliveries = batch.deliveries;
         let state = match batch.state {
             RecordState::Available => State::FREE,
@@ -204,7 +230,9 @@ impl SharePartition {
                 State::Archiving
             }
         };
-        self.records.set(first, last, Record { deliveries, state });
+        let is_redelivered = deliveries > 0 && !state.is_final();
+        let batch = is_redelivered.then_some(InFlightBatch { first, last });
+        self.records.set(first, last, Record { deliveries, state, batch });
         self.end = self.end.max(last + 1);
     }
 

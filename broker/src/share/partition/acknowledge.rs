@@ -66,7 +66,7 @@ impl SharePartition {
                     write = Some(number);
                     State::Settling(lock, verdict, number)
                 };
-                self.records.set(run.first, run.last, Record { deliveries, state });
+                self.records.set(run.first, run.last, run.value.with_state(state));
             }
         }
         Ok(write)
@@ -125,7 +125,7 @@ impl SharePartition {
             }
             let record = match verdict {
                 Verdict::Acknowledged => Record::DONE,
-                _ => Record { deliveries: run.value.deliveries, state: verdict.into() },
+                _ => run.value.with_state(verdict.into()),
             };
             self.records.set(run.first, run.last, record);
         }
@@ -134,12 +134,12 @@ impl SharePartition {
     /// It is not, and will not be.
     pub(super) fn unsettled(&mut self, first: i64, last: i64, write: u64) {
         for run in self.rows(first, last) {
-            let State::Settling(lock, _, by) = run.value.state else { continue };
-            if by != write {
+            let State::Settling(lock, _, by) = &run.value.state else { continue };
+            if *by != write {
                 continue;
             }
             self.wake_at(lock.until_ms);
-            let record = Record { deliveries: run.value.deliveries, state: State::Acquired(lock) };
+            let record = run.value.with_state(State::Acquired(lock.clone()));
             self.records.set(run.first, run.last, record);
         }
     }

@@ -77,7 +77,7 @@ impl SharePartition {
         }
         let state = self.given_up(Reason::Exhausted).into();
         self.note_given_up(run, Reason::Exhausted, self.settings.has_dead_letters);
-        self.records.set(run.first, run.last, Record { deliveries, state });
+        self.records.set(run.first, run.last, run.value.with_state(state));
         self.notes.add(run.first, run.last);
     }
 

@@ -108,12 +108,7 @@ impl SharePartition {
     pub fn buried(&mut self, first: i64, last: i64) {
         for run in self.rows(first, last) {
             if run.value.state == State::Archiving {
-                let deliveries = run.value.deliveries;
-                self.records.set(
-                    run.first,
-                    run.last,
-                    Record { deliveries, state: State::Archived },
-                );
+                self.records.set(run.first, run.last, run.value.with_state(State::Archived));
                 self.notes.add(run.first, run.last);
             }
         }

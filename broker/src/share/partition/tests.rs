@@ -2,13 +2,14 @@
 //! leaders that load what was written; and the cases that have a name.
 
 mod histories;
+mod throttling;
 
 use super::acknowledge::{Ack, AckError, AckType};
 use super::acquire::{Acquired, Asked, LogBatch};
 use super::expire::Farewell;
 use super::{Reason, Settings, SharePartition};
 use crate::share::runs::Runs;
-use crate::share::state::{KeptState, RecordState};
+use crate::share::state::{KeptState, RecordState, StateBatch};
 
 pub(super) const SETTINGS: Settings = Settings {
     deliveries_max: 5,
