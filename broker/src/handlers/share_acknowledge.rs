@@ -8,7 +8,6 @@ use protocol_codec::messages::share_acknowledge::{
 use super::share_partition::{Lookup, ack_batches, member, settled};
 use crate::broker::Broker;
 use crate::context::RequestContext;
-use crate::share::partition::expire::Farewell;
 use crate::share::session::{FINAL_EPOCH, Member};
 
 /// From this version on, locks can be renewed.
@@ -72,7 +71,7 @@ async fn acknowledge(
     }
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares().sessions().end(member);
-        broker.shares().release(member, Farewell::Closed);
+        broker.shares().release(member);
     }
     response
 }

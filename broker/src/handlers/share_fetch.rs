@@ -23,7 +23,6 @@ use crate::context::RequestContext;
 use crate::dispatch::{Answer, Fault, Reply};
 use crate::share::leader::{Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
-use crate::share::partition::expire::Farewell;
 use crate::share::session::{self, FINAL_EPOCH, Member, Place, Places};
 
 /// From this version on, locks can be renewed, and a member says how strict its limit is.
@@ -128,7 +127,7 @@ async fn serve(
     }
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares().sessions().end(member);
-        broker.shares().release(member, Farewell::Closed);
+        broker.shares().release(member);
     }
     let bytes = told.values().map(|told| told.found.records.len()).sum();
     Fetched(respond(&lookup, member, told), bytes)

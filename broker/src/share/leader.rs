@@ -19,7 +19,6 @@ use self::read::{Pace, Turn};
 use super::coordinator::event::{Question, Refusal};
 use super::key::ShareKey;
 use super::partition::acknowledge::{Ack, AckError};
-use super::partition::expire::Farewell;
 use super::partition::{GivenUp, SharePartition};
 use super::persister;
 use super::runs::Run;
@@ -182,8 +181,8 @@ impl ShareLeader {
     }
 
     /// A member has gone.
-    pub fn release(&self, member: &str, farewell: Farewell) {
-        let released = self.serving(|serving| Ok(serving.partition.release(member, farewell)));
+    pub fn release(&self, member: &str) {
+        let released = self.serving(|serving| Ok(serving.partition.release(member)));
         if released == Ok(true) {
             self.waiters.wake_all();
         }

@@ -16,7 +16,6 @@ use super::dead_letters;
 use super::key::ShareKey;
 use super::leader::{FollowUp, ShareLeader};
 use super::lost::LostRecords;
-use super::partition::expire::Farewell;
 use super::partition::{GivenUp, Reason};
 use super::session::{Member, ShareSessions};
 use crate::broker::{Broker, Clock};
@@ -57,7 +56,7 @@ impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         if let Some(shares) = self.shares.upgrade() {
             for member in shares.sessions.end_all(self.connection) {
-                shares.release(&member, Farewell::Lost);
+                shares.release(&member);
             }
         }
     }
@@ -112,13 +111,13 @@ impl Shares {
     }
 
     /// A member has gone: others get what it had.
-    pub fn release(&self, member: &Member, farewell: Farewell) {
+    pub fn release(&self, member: &Member) {
         let leaders = self.leaders.lock();
         let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
         let of_group: Vec<_> = of_group.cloned().collect();
         drop(leaders);
         for leader in of_group {
-            leader.release(&member.id, farewell);
+            leader.release(&member.id);
             self.see_to(&leader);
             self.retire(&leader);
         }

@@ -3,15 +3,6 @@
 use super::{Reason, Record, SharePartition, State};
 use crate::share::runs::Run;
 
-/// How a member went.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Farewell {
-    /// It said so: what it still had it may not have begun with.
-    Closed,
-    /// Its connection is gone, and what it had may be why.
-    Lost,
-}
-
 impl SharePartition {
     /// Does what is due. Returns whether there may be something for somebody now.
     pub fn on_time(&mut self, now_ms: i64) -> bool {
@@ -29,16 +20,10 @@ impl SharePartition {
     }
 
     /// A member has gone: others get what it had. Returns whether that is anything.
-    pub fn release(&mut self, member: &str, farewell: Farewell) -> bool {
+    pub fn release(&mut self, member: &str) -> bool {
         let its_own = self.all_that(|state| state.is_with(member));
         for run in &its_own {
-            match farewell {
-                // One more chance, not one each time: programs also close because of a record.
-                Farewell::Closed if run.value.deliveries <= self.settings.deliveries_max => {
-                    self.put_back(run)
-                }
-                Farewell::Closed | Farewell::Lost => self.free(run),
-            }
+            self.free(run);
         }
         self.move_start();
         !its_own.is_empty()

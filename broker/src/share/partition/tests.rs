@@ -6,7 +6,6 @@ mod throttling;
 
 use super::acknowledge::{Ack, AckError, AckType};
 use super::acquire::{Acquired, Asked, LogBatch};
-use super::expire::Farewell;
 use super::{Reason, Settings, SharePartition};
 use crate::share::runs::Runs;
 use crate::share::state::{KeptState, RecordState, StateBatch};
@@ -134,15 +133,13 @@ fn what_fails_too_often_is_given_up_and_gets_its_last_chance_alone() {
 }
 
 #[test]
-fn who_closes_with_a_record_at_its_last_delivery_leaves_it_one_more() {
+fn closing_a_session_uses_up_a_delivery() {
     let settings = Settings { deliveries_max: 2, ..SETTINGS };
     let mut partition = with_ten(settings);
-    partition.on_time(1_000);
-    partition.acquire(1_000, &asked("a", 10), 0, &[records(0, 9)]);
-    assert!(partition.release("a", Farewell::Closed));
+    assert!(partition.release("a"));
     assert_eq!(partition.next_offset(1_000), Some(0));
     partition.acquire(1_000, &asked("a", 10), 0, &[records(0, 9)]);
-    assert!(partition.release("a", Farewell::Closed));
+    assert!(partition.release("a"));
     assert_eq!((partition.start(), partition.take_given_up().len()), (10, 1));
 }
 

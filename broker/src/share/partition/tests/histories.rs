@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::acknowledge::{Ack, AckType};
-use super::super::expire::Farewell;
 use super::super::{GivenUp, Settings, SharePartition};
 use super::{SETTINGS, asked, merged, records};
 use crate::share::state::KeptState;
@@ -168,8 +167,7 @@ impl World {
 
     fn leave(&mut self) {
         let member = self.draw(MEMBERS.len() as u64) as usize;
-        let farewell = if self.draw(2) == 0 { Farewell::Closed } else { Farewell::Lost };
-        self.partition.release(MEMBERS[member], farewell);
+        self.partition.release(MEMBERS[member]);
         self.locks.retain(|_, (its, _)| *its != member);
     }
 
