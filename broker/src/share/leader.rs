@@ -300,7 +300,8 @@ impl ShareLeader {
     fn first_offset(&self, broker: &Broker) -> Result<i64, ErrorCode> {
         let (log, _) = self.partition.leader_log(-1).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let group = self.group.load();
-        let end = if group.is_committed { log.last_stable_offset() } else { log.high_watermark() };
+        // As in Kafka, the isolation level makes no difference: the last stable offset may be far in the past.
+        let end = log.high_watermark();
         match group.offset_reset {
             OffsetReset::Latest => Ok(end),
             OffsetReset::Earliest => Ok(log.log_start_offset()),
