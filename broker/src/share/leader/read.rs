@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::split_batches;
-use storage::AbortedTxn;
+use storage::{AbortedTxn, ReadError};
 
 use super::ShareLeader;
 use crate::error_mapping::ToErrorCode;
@@ -111,8 +111,11 @@ impl ShareLeader {
             }
             let is_committed = self.group.load().is_committed;
             let max_bytes = wanted.max_bytes.min(self.pace.bytes_for(wanted.asked.records_max));
-            let data = Partition::read(log, from, max_bytes, is_committed, true)
-                .map_err(|error| error.error_code())?;
+            let data = match Partition::read(log, from, max_bytes, is_committed, true) {
+                // The log start offset has just moved. A share consumer cannot handle this error.
+                Err(ReadError::OffsetOutOfRange { .. }) => continue,
+                data => data.map_err(|error| error.error_code())?,
+            };
             let bytes = data.slices.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
             let (batches, places) = batches(&bytes, &data);
             if batches.is_empty() {
