@@ -10,9 +10,6 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::share::session::{FINAL_EPOCH, Member};
 
-/// From this version on, locks can be renewed.
-const RENEWS_FROM: i16 = 2;
-
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
     let opened = member.and_then(|member| {
@@ -21,11 +18,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     });
     match opened {
         Ok(member) => acknowledge(broker, context, &member, request).await,
-        Err(error) => Response {
-            error_code: error.into(),
-            error_message: Some(error.name().into()),
-            ..Default::default()
-        },
+        Err(error) => Response { error_code: error.into(), ..Default::default() },
     }
 }
 
@@ -36,7 +29,7 @@ async fn acknowledge(
     request: Request,
 ) -> Response {
     let mut lookup = Lookup::new(broker, context);
-    let may_renew = context.api_version >= RENEWS_FROM;
+    let may_renew = request.is_renew_ack;
     let mut said = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -48,11 +41,11 @@ async fn acknowledge(
     let acquisition_lock_timeout_ms = lookup.lock_timeout_ms(&member.group);
     let mut response = Response { acquisition_lock_timeout_ms, ..Default::default() };
     for (place, said) in said {
-        let error = settled(said).await;
+        let (error, error_message) = settled(said).await;
         let mut data = PartitionData {
             partition_index: place.1,
             error_code: error.into(),
-            error_message: (error != ErrorCode::None).then(|| error.name().into()),
+            error_message,
             ..Default::default()
         };
         if error == ErrorCode::NotLeaderOrFollower

@@ -13,7 +13,7 @@ use protocol_codec::messages::share_fetch::{
     ShareFetchableTopicResponse,
 };
 use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ use super::share_partition::{AckBatch, Lookup, ack_batches, member, settled};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::{Answer, Fault, Reply};
-use crate::share::leader::{Found, Settled, Wanted};
+use crate::share::leader::{AckFailure, Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
 use crate::share::session::{self, FINAL_EPOCH, Member, Place, Places};
 
@@ -37,7 +37,7 @@ struct Told {
     error: Option<ErrorCode>,
     found: Found,
     /// `None`: nothing was said of its records.
-    acknowledged: Option<ErrorCode>,
+    acknowledged: Option<(ErrorCode, Option<StrBytes>)>,
 }
 
 /// A response, and how many bytes of records it has.
@@ -67,10 +67,17 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     match opened {
         Ok((places, member)) => serve(broker, context, &request, &member, places).await,
         Err(error) => {
-            let error_message = Some(error.name().into());
-            Fetched(Response { error_code: error.into(), error_message, ..Default::default() }, 0)
+            if error == ErrorCode::ShareSessionLimitReached {
+                // The Java client retries without a backoff, and relies on the broker to delay the response.
+                tokio::time::sleep(max_wait(&request)).await;
+            }
+            Fetched(Response { error_code: error.into(), ..Default::default() }, 0)
         }
     }
+}
+
+fn max_wait(request: &Request) -> Duration {
+    Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
 }
 
 /// The partitions to fetch from.
@@ -80,6 +87,11 @@ fn open(
     member: &Member,
     request: &Request,
 ) -> Result<Places, ErrorCode> {
+    // KIP-1222: a request that renews locks must not fetch or wait.
+    let limits = [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms];
+    if request.is_renew_ack && limits != [0; 4] {
+        return Err(ErrorCode::InvalidRequest);
+    }
     let named = request
         .topics
         .iter()
@@ -119,7 +131,8 @@ async fn serve(
     }
     let said = take_down(&mut lookup, request, member);
     let mut told: BTreeMap<Place, Told> = BTreeMap::new();
-    if !request.is_renew_ack && request.share_session_epoch != FINAL_EPOCH {
+    // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
+    if !places.all.is_empty() && request.max_records != 0 && request.max_bytes != 0 {
         told = fetch(&mut lookup, request, member, &places.all).await;
     }
     for (place, said) in said {
@@ -133,7 +146,7 @@ async fn serve(
     Fetched(respond(&lookup, member, told), bytes)
 }
 
-type Said = Vec<(Place, Result<Option<Settled>, ErrorCode>)>;
+type Said = Vec<(Place, Result<Option<Settled>, AckFailure>)>;
 
 /// What the member says of records that it had.
 fn take_down(lookup: &mut Lookup<'_>, request: &Request, member: &Member) -> Said {
@@ -158,7 +171,7 @@ async fn fetch(
     member: &Member,
     places: &[Place],
 ) -> BTreeMap<Place, Told> {
-    let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let max_wait = max_wait(request);
     let deadline = Instant::now() + max_wait;
     if let Some(told) = enough(lookup, request, member, places) {
         return told;
@@ -279,9 +292,9 @@ fn respond(lookup: &Lookup<'_>, member: &Member, told: BTreeMap<Place, Told>) ->
     let acquisition_lock_timeout_ms = lookup.lock_timeout_ms(&member.group);
     let mut response = Response { acquisition_lock_timeout_ms, ..Default::default() };
     for (place, Told { error, found, acknowledged }) in told {
-        let words = |error: ErrorCode| (error != ErrorCode::None).then(|| error.name().into());
-        let (error, acknowledged) =
-            (error.unwrap_or(ErrorCode::None), acknowledged.unwrap_or(ErrorCode::None));
+        let error = error.unwrap_or(ErrorCode::None);
+        let (acknowledged, acknowledge_error_message) =
+            acknowledged.unwrap_or((ErrorCode::None, None));
         let acquired = found.acquired.iter().map(|one| AcquiredRecords {
             first_offset: one.first,
             last_offset: one.last,
@@ -290,9 +303,8 @@ fn respond(lookup: &Lookup<'_>, member: &Member, told: BTreeMap<Place, Told>) ->
         let mut data = PartitionData {
             partition_index: place.1,
             error_code: error.into(),
-            error_message: words(error),
             acknowledge_error_code: acknowledged.into(),
-            acknowledge_error_message: words(acknowledged),
+            acknowledge_error_message,
             records: Some(Records::Memory(found.records)),
             acquired_records: acquired.collect(),
             ..Default::default()

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use controller::MetadataImage;
+use controller::image::features::SHARE_VERSION;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::absent::absent;
@@ -13,7 +14,7 @@ use crate::context::RequestContext;
 use crate::replication::Leadership;
 use crate::security::{Operation, Resource};
 use crate::share::key::ShareKey;
-use crate::share::leader::{Settled, ShareLeader};
+use crate::share::leader::{AckFailure, Settled, ShareLeader};
 use crate::share::partition::acknowledge::{Ack, AckType};
 use crate::share::session::{Member, Place};
 
@@ -40,21 +41,37 @@ macro_rules! ack_batches {
 }
 pub(crate) use ack_batches;
 
-/// Who asks, if he may.
+/// The longest member id that Kafka accepts: the length of a UUID with hyphens.
+const MEMBER_ID_CHARS_MAX: usize = 36;
+
+/// Checks that share groups are enabled and that the client may perform `operation` on the group.
+pub fn check_group_access(
+    broker: &Broker,
+    context: &RequestContext,
+    operation: Operation,
+    group: &str,
+) -> Result<(), ErrorCode> {
+    let group = Resource::Group(group);
+    if broker.image().features.level(SHARE_VERSION) == 0 {
+        Err(ErrorCode::UnsupportedVersion)
+    } else if broker.allows(context, operation, group) {
+        Ok(())
+    } else {
+        Err(group.denied())
+    }
+}
+
+/// Validates and authorizes the group id and the member id of a request.
 pub fn member(
     broker: &Broker,
     context: &RequestContext,
     group: Option<&StrBytes>,
     member: Option<&StrBytes>,
 ) -> Result<Member, ErrorCode> {
-    let group = group.cloned().unwrap_or_default();
-    if !broker.allows(context, Operation::Read, Resource::Group(&group)) {
-        return Err(Resource::Group(&group).denied());
-    }
-    match member.filter(|member| !member.is_empty() && !group.is_empty()) {
-        Some(member) => Ok(Member::new(&group, member)),
-        None => Err(ErrorCode::InvalidRequest),
-    }
+    let group = group.ok_or(ErrorCode::InvalidRequest)?;
+    check_group_access(broker, context, Operation::Read, group)?;
+    let member = member.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count()));
+    Ok(Member::new(group, member.ok_or(ErrorCode::InvalidRequest)?))
 }
 
 /// Looks up partitions, and who may read them.
@@ -119,9 +136,13 @@ impl<'a> Lookup<'a> {
         place: Place,
         batches: &[AckBatch],
         may_renew: bool,
-    ) -> Result<Option<Settled>, ErrorCode> {
+    ) -> Result<Option<Settled>, AckFailure> {
+        self.image.topics.by_id(&place.0).ok_or(ErrorCode::UnknownTopicId)?;
         let acks = acks(batches, may_renew)?;
         let leader = self.leader(&member.group, place)?;
+        if acks.is_empty() {
+            return Ok(None);
+        }
         let now_ms = self.broker.clock().monotonic_ms();
         let settled = leader.acknowledge(now_ms, &member.id, &acks);
         if settled.is_ok() {
@@ -132,29 +153,29 @@ impl<'a> Lookup<'a> {
     }
 }
 
-/// Waits until what was said counts.
-pub async fn settled(said: Result<Option<Settled>, ErrorCode>) -> ErrorCode {
-    let settled = match said {
+/// Waits until the acknowledgements are persisted. Returns the error code and the error message for the response.
+pub async fn settled(said: Result<Option<Settled>, AckFailure>) -> (ErrorCode, Option<StrBytes>) {
+    let written = match said {
         Ok(Some(settled)) => settled.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
         Ok(None) => Ok(()),
-        Err(error) => Err(error),
+        Err(failure) => return (failure.code(), failure.message()),
     };
-    settled.err().unwrap_or(ErrorCode::None)
+    (written.err().unwrap_or(ErrorCode::None), None)
 }
 
 /// What is said of records, in rows of the same. Offsets rise, and each has its word or shares the only one.
 fn acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
-    let (mut acks, mut next) = (Vec::<Ack>::new(), 0);
+    let (mut acks, mut previous_last) = (Vec::<Ack>::new(), -1);
     for batch in batches {
         let count =
             usize::try_from(batch.last.saturating_sub(batch.first).saturating_add(1)).unwrap_or(0);
         let is_sound = count > 0
-            && batch.first >= next
+            && batch.first >= previous_last
             && (batch.types.len() == 1 || batch.types.len() == count);
         if !is_sound {
             return Err(ErrorCode::InvalidRequest);
         }
-        next = batch.last.saturating_add(1);
+        previous_last = batch.last;
         if let [only] = *batch.types {
             acks.push(Ack {
                 first: batch.first,
@@ -211,7 +232,7 @@ mod tests {
             vec![batch(3, 4, &[])],
             vec![batch(3, 5, &[1, 1])],
             vec![batch(3, 3, &[9])],
-            vec![batch(3, 5, &[1]), batch(5, 6, &[1])],
+            vec![batch(3, 5, &[1]), batch(4, 6, &[1])],
             vec![batch(i64::MIN, i64::MAX, &[1])],
         ];
         for batches in bad {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, StrBytes};
 use tokio::sync::{Notify, oneshot};
 
 pub use self::read::{Found, Wanted};
@@ -161,15 +161,16 @@ impl ShareLeader {
         now_ms: i64,
         member: &str,
         acks: &[Ack],
-    ) -> Result<Option<Settled>, ErrorCode> {
-        self.serving(|serving| {
+    ) -> Result<Option<Settled>, AckFailure> {
+        let acknowledge = |serving: &mut Serving| -> Result<Option<Settled>, AckError> {
             let write = serving.partition.acknowledge(now_ms, member, acks)?;
             Ok(write.map(|write| {
                 let (sender, settled) = oneshot::channel();
                 serving.unsettled.push((write, sender));
                 settled
             }))
-        })
+        };
+        self.serving(|serving| Ok(acknowledge(serving)))?.map_err(AckFailure::Records)
     }
 
     /// A member begins to fetch. The group may have been moved or deleted before it came, of which nobody tells a leader:
@@ -367,12 +368,44 @@ impl ShareLeader {
     }
 }
 
-impl From<AckError> for ErrorCode {
-    fn from(error: AckError) -> Self {
-        match error {
-            AckError::Unknown | AckError::NoRenewal => ErrorCode::InvalidRequest,
-            AckError::NotAcquired => ErrorCode::InvalidRecordState,
+/// Why the acknowledgements for one partition failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AckFailure {
+    /// The state of the records does not allow them.
+    Records(AckError),
+    /// The request is invalid, the partition is not served here, or its state could not be written.
+    Other(ErrorCode),
+}
+
+impl AckFailure {
+    /// Returns the error code for the response.
+    pub fn code(self) -> ErrorCode {
+        match self {
+            Self::Records(AckError::FirstOffsetUnknown | AckError::LastOffsetUnknown) => {
+                ErrorCode::InvalidRequest
+            }
+            Self::Records(
+                AckError::NothingInFlight
+                | AckError::NotAcquired
+                | AckError::NotOwner
+                | AckError::NoRenewal,
+            ) => ErrorCode::InvalidRecordState,
+            Self::Other(code) => code,
         }
+    }
+
+    /// Returns the error message for the response. Without one, clients show their own description of the code.
+    pub fn message(self) -> Option<StrBytes> {
+        match self {
+            Self::Records(error) => Some(error.to_string().into()),
+            Self::Other(_) => None,
+        }
+    }
+}
+
+impl From<ErrorCode> for AckFailure {
+    fn from(code: ErrorCode) -> Self {
+        Self::Other(code)
     }
 }
 

@@ -27,12 +27,20 @@ pub struct Ack {
     pub kind: AckType,
 }
 
+/// Why acknowledgements are rejected. The messages are Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
+    /// No record is in flight, for example after a leader change.
+    #[error("Batch record not found. The request batch offsets are not found in the cache.")]
+    NothingInFlight,
+    #[error("Batch record not found. The first offset in request is past acquired records.")]
+    FirstOffsetUnknown,
     #[error("Batch record not found. The last offset in request is past acquired records.")]
-    Unknown,
+    LastOffsetUnknown,
     #[error("The batch cannot be acknowledged. The batch is not in the acquired state.")]
     NotAcquired,
+    #[error("Member is not the owner of batch record")]
+    NotOwner,
     #[error("Renewing acquisition locks is not enabled for the group.")]
     NoRenewal,
 }
@@ -48,8 +56,14 @@ impl SharePartition {
         member: &str,
         acks: &[Ack],
     ) -> Result<Option<u64>, AckError> {
+        let mut last_settled = None;
         for ack in acks {
             self.check(member, ack)?;
+            // A range may start at the last offset of the previous one, but only a renewed record is still acquired.
+            if last_settled == Some(ack.first) && ack.first >= self.start {
+                return Err(AckError::NotAcquired);
+            }
+            last_settled = (ack.kind != AckType::Renew).then_some(ack.last);
         }
         let mut write = None;
         for ack in acks {
@@ -73,15 +87,26 @@ impl SharePartition {
     }
 
     fn check(&self, member: &str, ack: &Ack) -> Result<(), AckError> {
-        if ack.last >= self.end {
-            return Err(AckError::Unknown);
+        if ack.last < self.start {
+            return Ok(());
+        } else if self.records.is_empty() {
+            return Err(AckError::NothingInFlight);
+        } else if ack.first >= self.end {
+            return Err(AckError::FirstOffsetUnknown);
+        } else if ack.last >= self.end {
+            return Err(AckError::LastOffsetUnknown);
+        }
+        for run in self.records.between(ack.first.max(self.start), ack.last) {
+            match &run.value.state {
+                state if state.is_with(member) => {}
+                State::Acquired(_) => return Err(AckError::NotOwner),
+                _ => return Err(AckError::NotAcquired),
+            }
         }
         if ack.kind == AckType::Renew && !self.settings.renews {
             return Err(AckError::NoRenewal);
         }
-        let mut rows = self.records.between(ack.first.max(self.start), ack.last);
-        let is_its_own = rows.all(|run| run.value.state.is_with(member));
-        if is_its_own { Ok(()) } else { Err(AckError::NotAcquired) }
+        Ok(())
     }
 
     fn verdict(&self, now_ms: i64, kind: AckType, deliveries: i16) -> Verdict {

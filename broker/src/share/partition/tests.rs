@@ -63,11 +63,11 @@ fn write(partition: &mut SharePartition) -> KeptState {
 #[test]
 fn what_was_accepted_is_gone_and_what_was_released_comes_again() {
     let mut partition = with_ten(SETTINGS);
+    assert_eq!(partition.acknowledge(5, "b", &ack(0, 0, AckType::Accept)), Err(AckError::NotOwner));
     assert_eq!(
-        partition.acknowledge(5, "b", &ack(0, 0, AckType::Accept)),
-        Err(AckError::NotAcquired)
+        partition.acknowledge(5, "a", &ack(9, 10, AckType::Accept)),
+        Err(AckError::LastOffsetUnknown)
     );
-    assert_eq!(partition.acknowledge(5, "a", &ack(9, 10, AckType::Accept)), Err(AckError::Unknown));
     assert_eq!(partition.acknowledge(5, "a", &ack(0, 3, AckType::Accept)), Ok(Some(0)));
     assert_eq!(partition.acknowledge(5, "a", &ack(4, 5, AckType::Release)), Ok(Some(0)));
     assert_eq!(partition.next_offset(5), Some(10), "nothing counts before it is written down");
