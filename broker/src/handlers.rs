@@ -82,6 +82,7 @@ pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
+mod share_offsets;
 pub mod share_partition;
 mod share_state;
 pub mod streams_group_describe;

@@ -23,7 +23,7 @@ use super::order::{Order, Solution};
 use super::record::Record;
 use super::share;
 use super::share::group::States;
-use super::share::states::{Begun, Deletion};
+use super::share::states::{Begun, Deletion, StatesError};
 use super::streams;
 pub use crate::coordinator::{Now, Token};
 
@@ -192,7 +192,7 @@ pub enum Answer {
     ShareHeartbeat(share_group_heartbeat::Response),
     DescribeShares(Vec<share_group_describe::DescribedGroup>),
     /// The epoch of the group, and its states.
-    ShareStates(Result<(i32, States), ErrorCode>),
+    ShareStates(Result<(i32, States), StatesError>),
     /// Or why its producer may not end it any more.
     TransactionEnded(Result<(), ErrorCode>),
 }

@@ -7,37 +7,31 @@ use protocol_codec::messages::alter_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
+use super::share_offsets::{group_message, message};
+use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::coordinator::owned::owned_str;
-use crate::group::share::states::Begun;
+use crate::group::share::states::{Begun, StatesError};
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::event::Question;
 use crate::share::key::ShareKey;
 use crate::share::persister;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let group = Resource::Group(&request.group_id);
+    if let Err(error) = check_group_access(broker, context, Operation::Read, &request.group_id) {
+        return failed(error.into(), &request.group_id);
+    }
     let image = broker.image();
     let can_change = |topic: &AskedTopic| {
         let name = Resource::Topic(&topic.topic_name);
         image.topics.by_name(&topic.topic_name).is_some()
             && broker.allows(context, Operation::Read, name)
     };
-    let state_epoch = if !broker.allows(context, Operation::Read, group) {
-        Err(group.denied())
-    } else if request.topics.iter().any(can_change) {
-        broker.groups().raise_share_epoch(&request.group_id).await
-    } else {
-        // The group is not asked where nothing of it will change.
-        Ok(0)
-    };
-    let state_epoch = match state_epoch {
+    let changes_anything = request.topics.iter().any(can_change);
+    let state_epoch = match state_epoch(broker, &request.group_id, changes_anything).await {
         Ok(epoch) => epoch,
-        Err(error) => {
-            let error_message = Some(error.name().into());
-            return Response { error_code: error.into(), error_message, ..Default::default() };
-        }
+        Err(error) => return failed(error, &request.group_id),
     };
     let (mut responses, mut begun) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
@@ -54,10 +48,30 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if !begun.is_empty()
         && let Err(error) = broker.groups().begin_shares(&request.group_id, begun).await
     {
-        let error_message = Some(error.name().into());
-        return Response { error_code: error.into(), error_message, ..Default::default() };
+        return failed(error, &request.group_id);
     }
     Response { responses, ..Default::default() }
+}
+
+/// Checks that the group is an empty share group or does not exist, and returns the state epoch for the change. The
+/// group is created and its epoch is raised only if an offset will change.
+async fn state_epoch(
+    broker: &Broker,
+    group: &StrBytes,
+    changes_anything: bool,
+) -> Result<i32, StatesError> {
+    if changes_anything {
+        return broker.groups().raise_share_epoch(group).await;
+    }
+    match broker.groups().share_states(group, true).await {
+        Ok(_) | Err(StatesError::NotFound) => Ok(0),
+        Err(error) => Err(error),
+    }
+}
+
+fn failed(error: StatesError, group: &str) -> Response {
+    let (error_code, error_message) = (ErrorCode::from(error).into(), group_message(error, group));
+    Response { error_code, error_message, ..Default::default() }
 }
 
 async fn alter(
@@ -88,7 +102,7 @@ async fn alter(
         partitions.push(Partition {
             partition_index: one.partition_index,
             error_code: error.into(),
-            error_message: (error != ErrorCode::None).then(|| error.name().into()),
+            error_message: message(error),
         });
     }
     let topic_id = known.filter(|_| is_allowed).map(|topic| topic.id).unwrap_or_default();

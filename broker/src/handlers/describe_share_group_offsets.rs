@@ -8,9 +8,11 @@ use protocol_codec::messages::describe_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
+use super::share_offsets::message;
+use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::context::RequestContext;
-use crate::group::share::group::States;
+use crate::group::share::states::StatesError;
 use crate::security::{Operation, Resource};
 use crate::share::ends::log_end;
 use crate::share::key::ShareKey;
@@ -24,10 +26,10 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         let described = describe(broker, context, asked).await;
         groups.push(match described {
             Ok(topics) => Group { group_id, topics, ..Default::default() },
-            Err((error, message)) => Group {
+            Err(error) => Group {
                 group_id,
                 error_code: error.into(),
-                error_message: Some(message),
+                error_message: message(error),
                 ..Default::default()
             },
         });
@@ -39,26 +41,15 @@ async fn describe(
     broker: &Broker,
     context: &RequestContext,
     asked: AskedGroup,
-) -> Result<Vec<Topic>, (ErrorCode, StrBytes)> {
+) -> Result<Vec<Topic>, ErrorCode> {
     let group = &asked.group_id;
-    let resource = Resource::Group(group);
-    if !broker.allows(context, Operation::Describe, resource) {
-        return Err((resource.denied(), StrBytes::from_static(resource.denied_message())));
-    }
-    let states = match broker.groups().share_states(group, false).await {
-        Ok((_, states)) => states,
-        // A group that is not there has begun nowhere.
-        Err(ErrorCode::GroupIdNotFound) => States::default(),
-        Err(error) => return Err((error, error.name().into())),
-    };
+    check_group_access(broker, context, Operation::Describe, group)?;
     let is_all = asked.topics.is_none();
-    let topics = asked.topics.unwrap_or_else(|| {
-        let begun = states.begun.values().map(|named| DescribeShareGroupOffsetsRequestTopic {
-            topic_name: named.name.clone(),
-            partitions: named.partitions.iter().copied().collect(),
-        });
-        begun.collect()
-    });
+    let topics = match asked.topics {
+        // As in Kafka, any broker describes named topics: that does not involve the group coordinator.
+        Some(topics) => topics,
+        None => initialized_topics(broker, group).await?,
+    };
     let mut described = Vec::with_capacity(topics.len());
     for DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } in topics {
         let topic = Resource::Topic(&topic_name);
@@ -82,6 +73,23 @@ async fn describe(
         described.push(Topic { topic_name, topic_id, partitions: told });
     }
     Ok(described)
+}
+
+/// Returns the partitions for which the group has state. A group that is not a share group has none.
+async fn initialized_topics(
+    broker: &Broker,
+    group: &StrBytes,
+) -> Result<Vec<DescribeShareGroupOffsetsRequestTopic>, ErrorCode> {
+    let states = match broker.groups().share_states(group, false).await {
+        Ok((_, states)) => states,
+        Err(StatesError::NotFound | StatesError::NotShareGroup) => return Ok(Vec::new()),
+        Err(StatesError::Other(code)) => return Err(code),
+    };
+    let topics = states.begun.into_values().map(|named| DescribeShareGroupOffsetsRequestTopic {
+        topic_name: named.name,
+        partitions: named.partitions.into_iter().collect(),
+    });
+    Ok(topics.collect())
 }
 
 async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Partition {
@@ -119,7 +127,7 @@ fn refused(partition_index: i32, error: ErrorCode) -> Partition {
         partition_index,
         start_offset: NO_OFFSET,
         error_code: error.into(),
-        error_message: Some(error.name().into()),
+        error_message: message(error),
         ..Default::default()
     }
 }

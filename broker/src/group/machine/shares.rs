@@ -15,7 +15,7 @@ use crate::group::record::STRING_BYTES_MAX;
 use crate::group::share::assigning::{raise_epoch, refuse};
 use crate::group::share::group::{ShareGroup, States};
 use crate::group::share::heartbeat::{Beat, heartbeat, leave};
-use crate::group::share::states::{self, Begun, Deletion};
+use crate::group::share::states::{self, Begun, Deletion, StatesError};
 
 impl Machine {
     /// Everything that it writes counts already.
@@ -59,13 +59,15 @@ impl Machine {
         &self,
         group_id: &StrBytes,
         is_change: bool,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         match self.groups.get(group_id) {
             Some(Group::Share(group)) if is_change && !group.members.is_empty() => {
-                Err(ErrorCode::NonEmptyGroup)
+                Err(ErrorCode::NonEmptyGroup.into())
             }
             Some(Group::Share(group)) => Ok((group.epochs.next(), group.own.states.clone())),
-            _ => Err(ErrorCode::GroupIdNotFound),
+            Some(_) => Err(StatesError::NotShareGroup),
+            None if is_change && group_id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
+            None => Err(StatesError::NotFound),
         }
     }
 
@@ -76,10 +78,10 @@ impl Machine {
         group_id: &StrBytes,
         topics: &[Uuid],
         deletion: Deletion,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let mut ctx = context!(self, now, out);
         let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
-            return Err(ErrorCode::GroupIdNotFound);
+            return Err(StatesError::NotFound);
         };
         states::forget(&mut ctx, group, topics, deletion);
         if !group.members.is_empty() {
@@ -97,11 +99,11 @@ impl Machine {
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let mut ctx = context!(self, now, out);
         let group = entry(&mut self.groups, group_id)?;
         if !group.members.is_empty() {
-            return Err(ErrorCode::NonEmptyGroup);
+            return Err(ErrorCode::NonEmptyGroup.into());
         }
         raise_epoch(&mut ctx, group);
         ask(&mut ctx, group);
@@ -115,7 +117,7 @@ impl Machine {
         out: &mut Outcome,
         group_id: &StrBytes,
         places: &[Begun],
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let mut ctx = context!(self, now, out);
         let group = entry(&mut self.groups, group_id)?;
         states::set(&mut ctx, group, places);
@@ -127,13 +129,13 @@ impl Machine {
 fn entry<'g>(
     groups: &'g mut BTreeMap<StrBytes, Group>,
     group_id: &StrBytes,
-) -> Result<&'g mut ShareGroup, ErrorCode> {
+) -> Result<&'g mut ShareGroup, StatesError> {
     if group_id.is_empty() || group_id.len() > STRING_BYTES_MAX {
-        return Err(ErrorCode::InvalidGroupId);
+        return Err(ErrorCode::InvalidGroupId.into());
     }
     let new = |group_id: &StrBytes| Group::Share(ShareGroup::new(group_id));
     match groups.entry(owned_str(group_id)).or_insert_with_key(new) {
         Group::Share(group) => Ok(group),
-        _ => Err(ErrorCode::GroupIdNotFound),
+        _ => Err(StatesError::NotShareGroup),
     }
 }

@@ -6,7 +6,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::group::States;
 use super::heartbeat::{Beat, check, refusal};
-use super::states::{Begun, Deletion};
+use super::states::{Begun, Deletion, StatesError};
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::parked;
 use crate::group::GroupCoordinator;
@@ -42,7 +42,7 @@ impl GroupCoordinator {
         &self,
         group_id: &StrBytes,
         is_change: bool,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let group = owned_str(group_id);
         let event = |token| Event::ShareStates { token, group_id: group, is_change };
         states(parked(self.ask(group_id, event)).await)
@@ -54,14 +54,14 @@ impl GroupCoordinator {
         group_id: &StrBytes,
         topics: Vec<Uuid>,
         deletion: Deletion,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let group = owned_str(group_id);
         let event = |token| Event::ForgetShares(token, group, topics, deletion);
         states(parked(self.submit(group_id, event)).await)
     }
 
     /// An operator is about to let a share group begin somewhere else. Gives the epoch in which he may.
-    pub async fn raise_share_epoch(&self, group_id: &StrBytes) -> Result<i32, ErrorCode> {
+    pub async fn raise_share_epoch(&self, group_id: &StrBytes) -> Result<i32, StatesError> {
         let group = owned_str(group_id);
         let event = |token| Event::RaiseShareEpoch(token, group);
         let raised = states(parked(self.submit(group_id, event)).await);
@@ -73,16 +73,16 @@ impl GroupCoordinator {
         &self,
         group_id: &StrBytes,
         places: Vec<Begun>,
-    ) -> Result<(i32, States), ErrorCode> {
+    ) -> Result<(i32, States), StatesError> {
         let group = owned_str(group_id);
         let event = |token| Event::BeginShares(token, group, places);
         states(parked(self.submit(group_id, event)).await)
     }
 }
 
-fn states(answer: Result<Answer, ErrorCode>) -> Result<(i32, States), ErrorCode> {
+fn states(answer: Result<Answer, ErrorCode>) -> Result<(i32, States), StatesError> {
     match answer {
         Ok(Answer::ShareStates(states)) => states,
-        other => Err(unexpected(other)),
+        other => Err(unexpected(other).into()),
     }
 }

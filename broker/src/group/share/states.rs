@@ -4,7 +4,7 @@
 //! In a partition that is there when the group begins with its topic, it begins where its settings say; in one that
 //! is added later at its first record, or what was written before a member noticed would be lost.
 
-use protocol_codec::{StrBytes, Uuid};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::group::{Named, ShareGroup, States};
 use super::record;
@@ -32,6 +32,32 @@ pub struct Begun {
 pub enum Deletion {
     Pending,
     Done,
+}
+
+/// Why the partition states of a share group cannot be read or changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatesError {
+    /// No group has this id.
+    NotFound,
+    /// The id belongs to a group of another type.
+    NotShareGroup,
+    /// The code describes the problem.
+    Other(ErrorCode),
+}
+
+impl From<ErrorCode> for StatesError {
+    fn from(code: ErrorCode) -> Self {
+        Self::Other(code)
+    }
+}
+
+impl From<StatesError> for ErrorCode {
+    fn from(error: StatesError) -> Self {
+        match error {
+            StatesError::NotFound | StatesError::NotShareGroup => ErrorCode::GroupIdNotFound,
+            StatesError::Other(code) => code,
+        }
+    }
 }
 
 /// Partitions that the members read, and in which the group has yet to begin. Writes them down.
