@@ -6,12 +6,11 @@
 //! - [`dead_letters`]: what becomes of records that a group has given up; [`lost`]: how many these are
 //! - [`session`]: who fetches what; the requests are in `handlers/share_fetch.rs` and `share_acknowledge.rs`
 //! - [`coordinator`]: where groups are, kept in `__share_group_state`; [`persister`]: the way there
-//! - [`committed`]: how far groups are, for who knows only of other kinds; [`deletion`]: how that is forgotten
+//! - [`deletion`]: deletes a group's state for a topic
 //! - [`runs`], [`state`], [`key`]: what all of them speak of; [`ends`]: where partitions end
 //!
 //! Who is a member, and of which partitions, is the group coordinator's: [`crate::group`].
 
-pub mod committed;
 pub mod coordinator;
 pub mod dead_letters;
 pub mod deletion;

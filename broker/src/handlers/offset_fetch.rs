@@ -18,7 +18,6 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::group::event::OffsetFetch;
 use crate::security::{Operation, Resource};
-use crate::share::committed;
 use crate::transaction::holding;
 
 /// First version with an error for the whole group.
@@ -69,7 +68,6 @@ async fn seen(
     }
     let mut responses = fetch(broker, asked).await;
     for (response, Rest { wants_all, refused }) in responses.iter_mut().zip(rest) {
-        committed::tell(broker, response, wants_all).await;
         response.topics.retain(|topic| {
             let resource = Resource::Topic(&topic.name);
             !wants_all || broker.shows(context, Operation::Describe, resource)

@@ -91,6 +91,7 @@ fn an_old_monitor_sees_members_and_offsets_of_each_kind() {
         let commit = offset_commit::request(9, group, "t", topic.topic_id, 0, offset);
         assert_eq!(settled(|| client.call(9, &commit).topics[0].partitions[0].error_code), 0);
     }
+    // The start offsets of a share group are not committed offsets.
     let partitions = vec![alter::AlterShareGroupOffsetsRequestPartition::default()];
     let topics =
         vec![alter::AlterShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions }];
@@ -108,7 +109,7 @@ fn an_old_monitor_sees_members_and_offsets_of_each_kind() {
         "application: Stable, 1 members read [0 1], at [3 -1]",
         "classic: Stable, 1 members read [0], at [4 -1]",
         "modern: Stable, 2 members read [0 1], at [5 -1]",
-        "shared: Stable, 1 members read [0 1], at [0 0]",
+        "shared: Stable, 1 members read [0 1], at [-1 -1]",
     ];
     assert_eq!(seen.lines().collect::<Vec<_>>(), expected);
     broker.stop();
