@@ -74,6 +74,7 @@ mod repeated;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod share_acknowledge;
+mod share_delivery;
 mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;

@@ -1,14 +1,16 @@
 //! AlterShareGroupOffsets of a group that is not there; `describe_share_group_offsets.rs` has one that is.
 
+use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;
 use protocol_codec::messages::alter_share_group_offsets::Request;
 
 #[test]
 fn a_group_that_is_not_there_has_no_offsets() {
     wire(|session| {
-        session.wait_for_coordinator("share-unaltered");
-        let request = Request { group_id: "share-unaltered".into(), topics: Vec::new() };
-        let code = session.client.call(0, &request).error_code;
-        session.note("unknown group", &code);
+        // This creates the consumer group `share-altered-known`.
+        let _ = known_topic(session, "share-altered", 1);
+        for group in ["share-unaltered", "share-altered-known", ""] {
+            let _ = session.ask(0, &Request { group_id: group.into(), topics: Vec::new() });
+        }
     });
 }

@@ -46,9 +46,10 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         absent.groups[0].topics = Some(vec![topic]);
         let told = session.client.call(1, &absent).groups[0].topics[0].partitions.remove(0);
         session.note("a topic that is not there", &(told.error_code, told.start_offset));
-        let refused = session.client.call(0, &change(1)).error_code;
-        session
-            .note("while it has members", &(refused, session.connect().call(0, &end()).error_code));
+        // The group still has a member.
+        let _ = session.ask(0, &change(1));
+        let _ = session.ask(0, &alter::Request { topics: Vec::new(), ..change(1) });
+        let _ = session.ask(0, &end());
         let leave = Heartbeat {
             group_id: group.into(),
             member_id: "one".into(),
@@ -71,5 +72,7 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         session.line(&said);
         let _ = session.ask(0, &end());
         let _ = session.ask(1, &show(group));
+        // No offsets are left to delete.
+        let _ = session.ask(0, &end());
     });
 }

@@ -3,10 +3,12 @@
 use super::consumer_group_heartbeat::known_topic;
 use super::share_group_heartbeat::join;
 use crate::against::{Session, wire};
-use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
 };
+use protocol_codec::{ErrorCode, Uuid};
+use tests::barnabas::Node;
+use tests::client::Client;
 use tests::coordinator::eventually;
 use tests::share_member::begin_at_start;
 
@@ -84,4 +86,47 @@ fn what_a_member_gets_no_other_gets() {
         let (_, got) = get(session, two, 0, topic_id);
         session.note("the second member", &(got.error_code, got.acquired_records));
     });
+}
+
+#[test]
+fn requests_are_validated_as_in_kafka() {
+    wire(|session| {
+        let topic_id = known_topic(session, "share-validated", 1);
+        let valid = || fetch("share-validated", "member", 0, topic_id);
+        // The client would time out if the broker waited for records.
+        let patient = || Request { max_wait_ms: 600_000, ..valid() };
+        for (case, request) in [
+            ("long member id", Request { member_id: Some("m".repeat(37).into()), ..valid() }),
+            ("null group id", Request { group_id: None, ..valid() }),
+            ("renew and fetch", Request { is_renew_ack: true, ..valid() }),
+            ("no session", Request { share_session_epoch: 1, ..valid() }),
+            ("no partitions", Request { topics: Vec::new(), ..patient() }),
+            ("no records", Request { max_records: 0, ..patient() }),
+            ("no bytes", Request { max_bytes: 0, ..patient() }),
+        ] {
+            let response = session.client.call(2, &request);
+            session.note(case, &(response.error_code, response.error_message));
+        }
+    });
+}
+
+/// The Java client repeats the request as soon as it has the error.
+#[test]
+fn the_session_limit_error_waits_for_the_maximum_wait() {
+    let node =
+        Node::new().with("group.share.max.size", "1").with("group.share.max.share.sessions", "1");
+    let broker = node.start();
+    let [mut first, mut waiting] = [(); 2].map(|()| Client::connect(&broker.bootstrap()));
+    let open = |member, max_wait_ms| Request { max_wait_ms, ..fetch("g", member, 0, Uuid::ONE) };
+    assert_eq!(first.call(2, &open("a", 0)).error_code, 0);
+    waiting.send(2, &open("b", 600_000));
+    assert_eq!(
+        first.call(2, &open("c", 300)).error_code,
+        ErrorCode::ShareSessionLimitReached.code()
+    );
+    // Another round trip lets an immediate response to the waiting client arrive.
+    assert_eq!(first.call(2, &open("a", 0)).error_code, 0);
+    assert!(!waiting.has_answer());
+    drop(waiting);
+    broker.stop();
 }
