@@ -338,6 +338,10 @@ fn begin_write(
     let Lookup::Here(partition) = topics.partition(topic, *index) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
+    if end.producer_id < 0 || end.producer_epoch < 0 {
+        // Kafka cannot build such a control batch, and it would end no transaction.
+        return Err(ErrorCode::InvalidRequest);
+    }
     let (log, leadership) = log_for_marker(partition, broker.epoch(), end)?;
     if **topic == *OFFSETS_TOPIC {
         // The shard that this would end is loaded anew: what is known to be refused does not get there.
