@@ -98,6 +98,10 @@ impl InTransaction {
         broker: &Broker,
         request: offset_commit::Request,
     ) -> offset_commit::Response {
+        // Kafka accepts an empty group ID only in OffsetCommit.
+        if request.group_id.is_empty() {
+            return error_response(&request, ErrorCode::InvalidGroupId);
+        }
         if let Some(error) = refused_by_log(broker, &request.group_id, self.producer) {
             return error_response(&request, error);
         }

@@ -60,7 +60,11 @@ impl TransactionCoordinator {
         let mut described = Vec::with_capacity(ids.len());
         for id in ids {
             let asked = vec![id.clone()];
-            let waiter = self.ask(&id, |token| Event::Describe(token, asked));
+            let waiter = if id.is_empty() {
+                Err(ErrorCode::InvalidRequest)
+            } else {
+                self.ask(&id, |token| Event::Describe(token, asked))
+            };
             match parked(waiter).await {
                 Ok(Answer::Described(of_id)) => described.extend(of_id),
                 other => described.push(describe_transactions::TransactionState {

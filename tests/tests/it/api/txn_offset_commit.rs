@@ -34,6 +34,16 @@ fn every_version_of_txn_offset_commit_is_refused_as_kafka_does() {
     });
 }
 
+#[test]
+fn an_empty_group_id_is_rejected() {
+    wire(|session| {
+        let _ = session.topic("txn-empty-group", 1);
+        let producer = Producer { id: 0, epoch: 0, ..Producer::nobody("txn-empty-group") };
+        let response = session.ask(VERSION, &producer.offset("", ("txn-empty-group", 0)));
+        assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidGroupId.code());
+    });
+}
+
 /// In its transaction a member may commit while the group rebalances (KIP-447).
 #[test]
 fn who_may_commit_in_each_state_of_the_group() {
