@@ -1,7 +1,7 @@
 //! The errors of the layers below as Kafka's error codes: the only place that knows both.
 
 use controller::ControllerError;
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, StrBytes};
 use storage::log::Unwritable;
 use storage::log::producer_state::ProducerStateError;
 use storage::log::retention::DeleteRecordsError;
@@ -109,6 +109,21 @@ impl ToErrorCode for DeleteRecordsError {
 
 /// Kafka's sentence for UNKNOWN_TOPIC_OR_PARTITION, where an answer has room for one.
 pub const NOT_HOSTED: &str = "This server does not host this topic-partition.";
+
+/// Returns Kafka's message for an error code, or `None` for a code that Kafka usually sends without one. Clients then
+/// show their own description of the code.
+pub fn default_message(code: ErrorCode) -> Option<StrBytes> {
+    let message = match code {
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::InvalidGroupId => "The group id is invalid.",
+        ErrorCode::NonEmptyGroup => "The group is not empty.",
+        ErrorCode::UnknownTopicOrPartition => NOT_HOSTED,
+        _ => return None,
+    };
+    Some(StrBytes::from_static(message))
+}
 
 impl ToErrorCode for AlterError {
     fn error_code(&self) -> ErrorCode {

@@ -7,11 +7,12 @@ use protocol_codec::messages::alter_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::share_offsets::{group_message, message};
+use super::share_offsets::group_message;
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::coordinator::owned::owned_str;
+use crate::error_mapping::default_message;
 use crate::group::share::states::{Begun, StatesError};
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::event::Question;
@@ -102,7 +103,7 @@ async fn alter(
         partitions.push(Partition {
             partition_index: one.partition_index,
             error_code: error.into(),
-            error_message: message(error),
+            error_message: default_message(error),
         });
     }
     let topic_id = known.filter(|_| is_allowed).map(|topic| topic.id).unwrap_or_default();

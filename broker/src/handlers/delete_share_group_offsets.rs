@@ -5,10 +5,11 @@ use protocol_codec::messages::delete_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use super::share_offsets::{group_message, message};
+use super::share_offsets::group_message;
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::error_mapping::default_message;
 use crate::group::share::group::States;
 use crate::security::{Operation, Resource};
 use crate::share::deletion;
@@ -37,7 +38,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
                 let message = StrBytes::from_static("There is no offset information to delete.");
                 (Uuid::ZERO, ErrorCode::UnknownTopicOrPartition, Some(message))
             }
-            Err(error) => (Uuid::ZERO, error, message(error)),
+            Err(error) => (Uuid::ZERO, error, default_message(error)),
         };
         responses.push(Topic { topic_name, topic_id, error_code: error.into(), error_message });
     }

@@ -8,10 +8,10 @@ use protocol_codec::messages::describe_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::share_offsets::message;
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::error_mapping::default_message;
 use crate::group::share::states::StatesError;
 use crate::security::{Operation, Resource};
 use crate::share::ends::log_end;
@@ -29,7 +29,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             Err(error) => Group {
                 group_id,
                 error_code: error.into(),
-                error_message: message(error),
+                error_message: default_message(error),
                 ..Default::default()
             },
         });
@@ -127,7 +127,7 @@ fn refused(partition_index: i32, error: ErrorCode) -> Partition {
         partition_index,
         start_offset: NO_OFFSET,
         error_code: error.into(),
-        error_message: message(error),
+        error_message: default_message(error),
         ..Default::default()
     }
 }

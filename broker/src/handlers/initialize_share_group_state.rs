@@ -19,6 +19,7 @@ pub async fn handle(
     let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
+    let topics = asked.topics(topics, |_| false);
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;

@@ -8,6 +8,7 @@ use super::share_state::{Asked, told};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
+use crate::share::coordinator::event::Question;
 use crate::share::coordinator::stamp::Stamp;
 use crate::share::state::batches_of;
 
@@ -19,13 +20,15 @@ pub async fn handle(
     let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
+    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for one in topic.partitions {
             let partition = one.partition;
-            let read = match asked.about(topic_id, partition) {
+            let question = Question::Read { leader_epoch: one.leader_epoch };
+            let read = match asked.about(topic_id, partition, &question) {
                 Ok(key) => asked.coordinator().read(&key, one.leader_epoch, stamp).await,
                 Err(refusal) => Err(refusal),
             };

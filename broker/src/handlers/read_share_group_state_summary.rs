@@ -8,6 +8,7 @@ use super::share_state::{Asked, told};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
+use crate::share::coordinator::event::Question;
 
 pub async fn handle(
     broker: &Broker,
@@ -16,13 +17,14 @@ pub async fn handle(
 ) -> ToBroker<Response> {
     let Request { group_id, topics } = request;
     let asked = Asked::new(broker, context, &group_id);
+    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for one in topic.partitions {
             let partition = one.partition;
-            let summary = match asked.about(topic_id, partition) {
+            let summary = match asked.about(topic_id, partition, &Question::Summarize) {
                 Ok(key) => asked.coordinator().summarize(&key).await,
                 Err(refusal) => Err(refusal),
             };

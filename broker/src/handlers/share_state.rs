@@ -5,6 +5,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::ToBroker;
+use crate::error_mapping::default_message;
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::ShareCoordinator;
 use crate::share::coordinator::event::{Question, Refusal};
@@ -34,12 +35,31 @@ impl<'a> Asked<'a> {
         self.broker.shares().coordinator()
     }
 
-    /// The group in one partition, if the question makes sense.
-    pub(super) fn about(&self, topic: Uuid, partition: i32) -> Result<ShareKey, Refusal> {
+    /// Returns the topics to process. Like Kafka, the broker sends an empty response if the group ID is empty or
+    /// `is_invalid` returns true for a topic.
+    pub(super) fn topics<T>(&self, topics: Vec<T>, is_invalid: impl Fn(&T) -> bool) -> Vec<T> {
+        let is_ignored = self.group_id.is_empty() || topics.iter().any(is_invalid);
+        if is_ignored && self.is_allowed { Vec::new() } else { topics }
+    }
+
+    /// Authorizes and validates `question`, and returns the key of its share partition.
+    pub(super) fn about(
+        &self,
+        topic: Uuid,
+        partition: i32,
+        question: &Question,
+    ) -> Result<ShareKey, Refusal> {
+        let (leader_epoch, state_epoch) = match *question {
+            Question::Initialize { state_epoch, .. } => (0, state_epoch),
+            Question::Read { leader_epoch } => (leader_epoch, 0),
+            Question::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
+            Question::Summarize | Question::Delete => (0, 0),
+        };
         match () {
             () if !self.is_allowed => Err(Resource::Cluster.denied().into()),
-            () if topic.is_zero() => Err(invalid("The topic id cannot be null.")),
             () if partition < 0 => Err(invalid("The partition id cannot be a negative number.")),
+            () if leader_epoch < 0 => Err(invalid("The leader epoch cannot be a negative number.")),
+            () if state_epoch < 0 => Err(invalid("The state epoch cannot be a negative number.")),
             () => Ok(ShareKey::new(self.group_id, topic, partition)),
         }
     }
@@ -52,7 +72,7 @@ impl<'a> Asked<'a> {
         question: Question,
         stamp: Option<Stamp>,
     ) -> (i16, Option<StrBytes>) {
-        let done = match self.about(topic, partition) {
+        let done = match self.about(topic, partition, &question) {
             Ok(key) => self.coordinator().change(&key, question, stamp).await,
             Err(refusal) => Err(refusal),
         };
@@ -65,10 +85,11 @@ impl<'a> Asked<'a> {
 }
 
 fn invalid(message: &'static str) -> Refusal {
-    Refusal { error: ErrorCode::InvalidRequest, message }
+    Refusal { error: ErrorCode::InvalidRequest, message: Some(message) }
 }
 
 /// An error as these answers say it.
 pub(super) fn told(refusal: Refusal) -> (i16, Option<StrBytes>) {
-    (refusal.error.into(), Some(StrBytes::from_static(refusal.message)))
+    let message = refusal.message.map(StrBytes::from_static);
+    (refusal.error.into(), message.or_else(|| default_message(refusal.error)))
 }

@@ -20,6 +20,7 @@ pub async fn handle(
     let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let asked = Asked::new(broker, context, &group_id);
+    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;

@@ -330,22 +330,26 @@ impl From<&Known> for Summary {
 impl Refusal {
     const OLD_STATE: Self = Self {
         error: ErrorCode::FencedStateEpoch,
-        message: "The coordinator rejected the request because the state epoch did not match.",
+        message: Some(
+            "The coordinator rejected the request because the state epoch did not match.",
+        ),
     };
     const OLD_LEADER: Self = Self {
         error: ErrorCode::FencedLeaderEpoch,
-        message: "The leader epoch in the request is older than the epoch on the broker.",
+        message: Some("The leader epoch in the request is older than the epoch on the broker."),
     };
     const DELAYED: Self = Self {
         error: ErrorCode::FencedStateEpoch,
-        message: "The coordinator has already applied a later request for this share partition.",
+        message: Some(
+            "The coordinator has already applied a later request for this share partition.",
+        ),
     };
     const READS_NOTHING: Self = Self {
         error: ErrorCode::InvalidRequest,
-        message: "Read operation on uninitialized share partition not allowed.",
+        message: Some("Read operation on uninitialized share partition not allowed."),
     };
     const WRITES_NOWHERE: Self = Self {
         error: ErrorCode::InvalidRequest,
-        message: "Write operation on uninitialized share partition not allowed.",
+        message: Some("Write operation on uninitialized share partition not allowed."),
     };
 }

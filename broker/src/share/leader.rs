@@ -282,7 +282,7 @@ impl ShareLeader {
     async fn load(&self, broker: &Broker) -> Result<Serving, ErrorCode> {
         let read = persister::read(broker, &self.key, self.epoch).await;
         let (state_epoch, mut state) = read.map_err(|refusal| {
-            tracing::warn!(share = %self.key, "A share partition cannot be loaded: {}", refusal.message);
+            tracing::warn!(share = %self.key, "A share partition cannot be loaded: {refusal}");
             for_clients(refusal)
         })?;
         let is_new = state.start_offset == NO_OFFSET;
@@ -338,7 +338,7 @@ impl ShareLeader {
             let _ = client.send(told);
         }
         if let Err(refusal) = written {
-            tracing::warn!(share = %self.key, "Share state is not written: {}", refusal.message);
+            tracing::warn!(share = %self.key, "Share state is not written: {refusal}");
             if !persister::passes(refusal.error) {
                 *stage = Stage::Ended { error: for_clients(refusal), is_told: false };
                 return true;

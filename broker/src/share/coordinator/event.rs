@@ -74,12 +74,19 @@ pub struct Summary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Refusal {
     pub error: ErrorCode,
-    pub message: &'static str,
+    /// `None` if the error code needs no further explanation.
+    pub message: Option<&'static str>,
 }
 
 impl From<ErrorCode> for Refusal {
     fn from(error: ErrorCode) -> Self {
-        Self { error, message: error.name() }
+        Self { error, message: None }
+    }
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.message.unwrap_or(self.error.name()))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;
+use protocol_codec::Uuid;
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,
@@ -45,6 +46,10 @@ fn a_share_partition_lives_as_in_kafka() {
         };
         let _ = session.ask(0, &read(0));
         let _ = session.ask(1, &write(0, 0));
+        let _ = session.ask(0, &read(-1));
+        let _ = session.ask(1, &write(0, -1));
+        let _ = session.ask(1, &write(-1, 0));
+        let _ = session.ask(0, &begin(-1));
         let _ = session.ask(0, &begin(3));
         let _ = session.ask(0, &begin(2));
         let _ = session.ask(0, &read(4));
@@ -65,5 +70,39 @@ fn a_share_partition_lives_as_in_kafka() {
                 .ask(0, &delete::Request { group_id: group_id(), topics, ..Default::default() });
         }
         let _ = session.ask(0, &read(4));
+    });
+}
+
+#[test]
+fn invalid_requests_get_the_same_errors_and_messages_as_on_kafka() {
+    wire(|session| {
+        let group = "share-state-invalid";
+        let known_id = known_topic(session, group, 1);
+        session.wait_for_share_coordinator(group, Uuid::ZERO);
+        let cases = [(group, Uuid::ZERO, &[0][..]), (group, known_id, &[]), ("", known_id, &[0])];
+        for (group_id, topic_id, indexes) in cases {
+            let data = |&partition| initialize::PartitionData { partition, ..Default::default() };
+            let topics = vec![initialize::InitializeStateData {
+                topic_id,
+                partitions: indexes.iter().map(data).collect(),
+            }];
+            let request =
+                initialize::Request { group_id: group_id.into(), topics, ..Default::default() };
+            let _ = session.ask(0, &request);
+            let data = |&partition| summary::PartitionData { partition, leader_epoch: 0 };
+            let topics = vec![summary::ReadStateSummaryData {
+                topic_id,
+                partitions: indexes.iter().map(data).collect(),
+            }];
+            let _ = session.ask(1, &summary::Request { group_id: group_id.into(), topics });
+            let data = |&partition| delete::PartitionData { partition };
+            let topics = vec![delete::DeleteStateData {
+                topic_id,
+                partitions: indexes.iter().map(data).collect(),
+            }];
+            let request =
+                delete::Request { group_id: group_id.into(), topics, ..Default::default() };
+            let _ = session.ask(0, &request);
+        }
     });
 }
