@@ -44,6 +44,11 @@ pub(crate) use ack_batches;
 /// The longest member id that Kafka accepts: the length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
+/// Returns whether `id` is a valid ID for a member of a share group.
+pub fn is_valid_member_id(id: &str) -> bool {
+    (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count())
+}
+
 /// Checks that share groups are enabled and that the client may perform `operation` on the group.
 pub fn check_group_access(
     broker: &Broker,
@@ -70,7 +75,7 @@ pub fn member(
 ) -> Result<Member, ErrorCode> {
     let group = group.ok_or(ErrorCode::InvalidRequest)?;
     check_group_access(broker, context, Operation::Read, group)?;
-    let member = member.filter(|id| (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count()));
+    let member = member.filter(|id| is_valid_member_id(id));
     Ok(Member::new(group, member.ok_or(ErrorCode::InvalidRequest)?))
 }
 

@@ -45,10 +45,10 @@ impl Beat {
 /// Refuses what no group could take, in Kafka's order and words.
 pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     let topics = request.subscribed_topic_names.as_ref();
-    let refused = if request.group_id.trim().is_empty() {
+    let refused = if request.member_id.trim().is_empty() {
+        "MemberId can't be empty."
+    } else if request.group_id.trim().is_empty() {
         "GroupId can't be empty."
-    } else if request.member_id.trim().is_empty() {
-        ""
     } else if request.rack_id.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
         "RackId can't be empty."
     } else if request.member_epoch == JOINS && topics.is_none_or(Vec::is_empty) {

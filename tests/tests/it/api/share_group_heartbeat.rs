@@ -45,6 +45,8 @@ fn what_no_share_group_takes_is_refused_as_in_kafka() {
         for refused in [
             request("", member, 0, Some(&["t"])),
             request(group, "", 0, Some(&["t"])),
+            request(group, " ", 0, Some(&["t"])),
+            request(group, &"m".repeat(37), 0, Some(&["t"])),
             blank,
             request(group, member, 0, None),
             request(group, member, 0, Some(&[])),
