@@ -254,9 +254,6 @@ impl ConfigKey {
         self.reason = reason;
         self.treated(Treatment::NotImplemented, doc)
     }
-    pub(super) const fn known(self, doc: &'static str) -> Self {
-        self.treated(Treatment::NotImplemented, doc)
-    }
     pub(super) const fn protects(self, doc: &'static str) -> Self {
         self.treated(Treatment::Protects, doc)
     }

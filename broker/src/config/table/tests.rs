@@ -99,6 +99,14 @@ fn every_key_says_what_it_does_and_falls_back_to_keys_there_are() {
 }
 
 #[test]
+fn exactly_the_ignored_keys_have_a_reason() {
+    for key in SCOPES.into_iter().flat_map(keys) {
+        let is_ignored = key.treatment.ignored_label().is_some();
+        assert_eq!(key.reason.ends_with('.'), is_ignored, "{}", key.name);
+    }
+}
+
+#[test]
 fn synonyms_count_in_order() {
     let retention = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     for name in retention {
