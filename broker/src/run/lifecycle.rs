@@ -37,16 +37,6 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The least time that a shutdown waits to be fenced after it has redirected its clients.
 const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the heartbeats ask of the controller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Serving,
-    /// Move the leaders away, but keep this broker unfenced, so that Metadata responses still list it.
-    Redirecting,
-    /// Move the leaders away and fence this broker.
-    Leaving,
-}
-
 /// Who this broker is to the cluster.
 #[derive(Debug)]
 pub(super) struct Membership {
@@ -64,7 +54,7 @@ pub(super) struct Membership {
 /// A broker that is registered and gives signs of life until this is dropped.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
-    phase: watch::Sender<Phase>,
+    wish: watch::Sender<BrokerWish>,
     /// What the controller answered last.
     state: watch::Receiver<Option<HeartbeatState>>,
     beating: JoinHandle<()>,
@@ -73,11 +63,11 @@ pub(super) struct Lifecycle {
 impl Lifecycle {
     /// Waits until the broker is unfenced, which has registered.
     pub(super) async fn begin(membership: Membership) -> Result<Self, StartError> {
-        let (phase, phases) = watch::channel(Phase::Serving);
+        let (wish, wishes) = watch::channel(BrokerWish::Serve);
         let (answers, state) = watch::channel(None);
         let controller = membership.controller.clone();
-        let beating = tokio::spawn(membership.beat(phases, answers));
-        let mut lifecycle = Self { phase, state, beating };
+        let beating = tokio::spawn(membership.beat(wishes, answers));
+        let mut lifecycle = Self { wish, state, beating };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {
             // Heartbeats end only with the controller, which says why.
@@ -113,7 +103,7 @@ impl Lifecycle {
     async fn leave(&mut self, redirect_time: Duration, end_redirect: impl Future<Output = ()>) {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         if !redirect_time.is_zero() {
-            self.phase.send_replace(Phase::Redirecting);
+            self.wish.send_replace(BrokerWish::HandOver);
             let is_over = |state: &Option<HeartbeatState>| {
                 state.is_some_and(|state| state.fenced || state.may_shut_down)
             };
@@ -124,7 +114,7 @@ impl Lifecycle {
                 () = sleep(redirect_time) => {}
             }
         }
-        self.phase.send_replace(Phase::Leaving);
+        self.wish.send_replace(BrokerWish::ShutDown);
         let deadline = deadline.max(Instant::now() + FENCING_TIMEOUT);
         let may_go =
             |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
@@ -205,14 +195,14 @@ impl Membership {
     /// Sends heartbeats until the controller of this node stops.
     async fn beat(
         self,
-        mut phases: watch::Receiver<Phase>,
+        mut wishes: watch::Receiver<BrokerWish>,
         answers: watch::Sender<Option<HeartbeatState>>,
     ) {
         let patience = self.heartbeat_interval.max(PATIENCE_MIN);
         let mut links = self.connectivity.subscribe();
         loop {
             let known = self.controller.image();
-            let wish = self.wish(*phases.borrow_and_update(), &known);
+            let wish = *wishes.borrow_and_update();
             // The answer waits until this node shows what it speaks of. That may take long; the next
             // sign of life must not.
             let Ok(answer) =
@@ -249,20 +239,8 @@ impl Membership {
                 () = self.access_changed(&known) => {}
                 _changed = links.changed() => {}
                 // An error: nobody waits for this broker any more.
-                phase = phases.changed() => if phase.is_err() { return },
+                changed = wishes.changed() => if changed.is_err() { return },
             }
-        }
-    }
-
-    /// Returns what to request in the next heartbeat. The first `ShutDown` moves the leaders and the second one
-    /// fences the broker, so a redirecting broker sends only the first.
-    fn wish(&self, phase: Phase, image: &MetadataImage) -> BrokerWish {
-        let own = image.brokers.get(self.registration.broker_id);
-        let has_handed_over = own.is_some_and(|own| own.in_controlled_shutdown);
-        match phase {
-            Phase::Serving => BrokerWish::Serve,
-            Phase::Redirecting if has_handed_over => BrokerWish::Serve,
-            Phase::Redirecting | Phase::Leaving => BrokerWish::ShutDown,
         }
     }
 

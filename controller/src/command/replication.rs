@@ -12,6 +12,8 @@ pub enum BrokerWish {
     Serve,
     /// To stop without anybody noticing: its partitions get other leaders first.
     ShutDown,
+    /// Moves the leaders like `ShutDown`, but keeps the broker unfenced so that it can redirect its clients.
+    HandOver,
 }
 
 /// How the controller sees a broker after its heartbeat.

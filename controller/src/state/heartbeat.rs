@@ -34,9 +34,10 @@ pub(super) fn decide(
     let caught_up = i64::try_from(heartbeat.applied).unwrap_or(i64::MAX) >= broker_epoch;
     let state = HeartbeatState { caught_up, fenced: broker.fenced, may_shut_down: false };
     match heartbeat.wish {
-        BrokerWish::ShutDown => Ok(shut_down(image, broker, state, context, out)),
-        // A shutdown is final within a broker epoch. This heartbeat was delayed, or only renews the session while
-        // the broker redirects its clients.
+        BrokerWish::ShutDown | BrokerWish::HandOver => {
+            Ok(shut_down(image, broker, heartbeat.wish, state, context, out))
+        }
+        // A shutdown is final within a broker epoch, so this heartbeat was delayed.
         BrokerWish::Serve if broker.in_controlled_shutdown => Ok(state),
         // It is unfenced at its next heartbeat, without them.
         BrokerWish::Serve if lose_directories(image, broker, heartbeat, context, out) => Ok(state),
@@ -57,14 +58,15 @@ pub(super) fn decide(
     }
 }
 
-/// Moves the leaders at the first heartbeat that asks for it. When there are none any more the broker
-/// may go, and is fenced at once rather than when its session is over.
+/// Moves the broker's leaders. A `ShutDown` heartbeat from a broker without leaders fences it at once, so that the
+/// other brokers do not wait for its session to expire.
 ///
 /// Where nobody else is there to take over, nothing is moved and nothing written: the partitions wait
 /// for the broker as they are.
 fn shut_down(
     image: &MetadataImage,
     broker: &BrokerRegistration,
+    wish: BrokerWish,
     state: HeartbeatState,
     context: &Context<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -73,16 +75,19 @@ fn shut_down(
     if broker.fenced || is_alone {
         return HeartbeatState { may_shut_down: true, ..state };
     }
-    let is_moved = !leadership::leads(image, broker.id);
+    if wish == BrokerWish::HandOver && broker.in_controlled_shutdown {
+        return state;
+    }
+    let fences = wish == BrokerWish::ShutDown && !leadership::leads(image, broker.id);
     leadership::follow(image, context, BrokerEvent::Leaves(broker.id), out);
     out.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
         broker_id: broker.id,
         broker_epoch: broker.epoch,
-        fenced: is_moved.then_some(true),
+        fenced: fences.then_some(true),
         in_controlled_shutdown: Some(true),
         ..BrokerRegistrationChange::default()
     }));
-    HeartbeatState { fenced: is_moved, may_shut_down: is_moved, ..state }
+    HeartbeatState { fenced: fences, may_shut_down: fences, ..state }
 }
 
 /// Leaders leave directories that have failed, and nobody there is in sync any more. Says whether

@@ -355,6 +355,7 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
             Some(("hung", dirs)) => hung_dirs = directories(dirs),
             Some(("full", dirs)) => full_dirs = directories(dirs),
             None if *word == "shut-down" => wish = BrokerWish::ShutDown,
+            None if *word == "hand-over" => wish = BrokerWish::HandOver,
             None if *word == "stale" => {}
             _ => panic!("unknown {word}"),
         }

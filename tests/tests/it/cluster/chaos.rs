@@ -44,6 +44,7 @@ const QUICK: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "3000"),
     (ABORT_GRACE_KEY, "100"),
+    (tests::cluster::REDIRECT_KEY, "300"),
     ("transaction.state.log.replication.factor", "3"),
 ];
 
