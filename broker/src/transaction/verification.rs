@@ -138,11 +138,8 @@ async fn ask_once(
         None => Err(ErrorCode::CoordinatorNotAvailable),
         Some(leader) if leader == broker.node_id() => match question {
             Question::Verify => broker.transactions().missing(asked).await,
-            // Waiting in the coordinator could exceed the configured timeout.
-            Question::Add if broker.config().coordinators.add_partitions.timeout.is_some() => {
-                added(broker.transactions().add_now(asked).await)
-            }
-            Question::Add => added(broker.transactions().add(asked).await),
+            // Waiting in the coordinator could exceed the timeout of the caller's retry loop.
+            Question::Add => added(broker.transactions().add_now(asked).await),
         },
         // As Kafka does: what cannot be verified is taken.
         Some(leader) if question == Question::Verify && !verifies(broker, leader) => {

@@ -7,7 +7,7 @@ use super::row::{ConfigKey, boolean, int, short};
 pub(super) const KEYS: &[ConfigKey] = &[
     int("add.partitions.to.txn.retry.backoff.max.ms").default("100").min(0).acted(
         "How long a partition leader keeps trying to add a partition while the previous \
-         transaction is still completing. The limit is 5000 unless this key is set."),
+         transaction is still completing. The limit is 2000 unless this key is set."),
     int("add.partitions.to.txn.retry.backoff.ms").default("20").min(1).acted(
         "The backoff before a partition leader tries again to add a partition to a transaction. \
          It doubles from 5 to 200 unless this key is set."),
