@@ -230,10 +230,17 @@ fn letters(
 ) -> bytes::Bytes {
     let source = leader.partition.topic_partition();
     let (partition, deliveries) = (source.partition.to_string(), given_up.deliveries.to_string());
-    let message = match given_up.reason {
-        Reason::Rejected => "A member of the share group has rejected the record.",
-        Reason::Exhausted => "The record has reached the delivery count limit.",
-        Reason::Earlier => "The record was rejected, or has reached the delivery count limit.",
+    let is_exhausted = match given_up.reason {
+        Reason::Rejected => false,
+        Reason::Exhausted => true,
+        // The reason is not persisted. Kafka infers it in the same way.
+        Reason::Earlier => given_up.deliveries >= leader.group.load().partition.deliveries_max,
+    };
+    // Kafka's texts: they are the only way for an application to tell the two causes apart.
+    let message = if is_exhausted {
+        "Offset delivery count exceeded the threshold."
+    } else {
+        "Offset rejected by client."
     };
     let now_ms = broker.clock().wall_ms();
     let mut letters = BatchBuilder::new();

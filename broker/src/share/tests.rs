@@ -317,5 +317,7 @@ async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
     };
     assert_eq!(header("__dlq.errors.offset"), Some(&b"5"[..]));
     assert_eq!(header("__dlq.errors.delivery.count"), Some(&b"2"[..]));
+    let cause = b"Offset delivery count exceeded the threshold.";
+    assert_eq!(header("__dlq.errors.message"), Some(&cause[..]));
     node.stop().await;
 }

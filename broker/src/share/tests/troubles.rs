@@ -1,5 +1,7 @@
 //! Share groups on one node when something is in the way.
 
+use protocol_codec::records::Header;
+
 use super::*;
 
 const REJECT: i8 = 3;
@@ -36,6 +38,9 @@ async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it
 
     let batch = split_batches(first_letters(&node, "dlq.t").await).next().unwrap().unwrap();
     let letter = batch.view().records().unwrap().next().unwrap().unwrap();
+    let is_rejected =
+        |header: &Header<'_>| header.value == Some(&b"Offset rejected by client."[..]);
+    assert_eq!(letter.headers.filter(is_rejected).count(), 1);
     assert_eq!((letter.value, letter.headers.count()), (None, 6));
     assert_eq!(letter.key, Some(&b"t-0@0"[..]), "a compacted topic takes none without");
     node.stop().await;
