@@ -6,6 +6,7 @@ use crate::against::{Session, wire};
 use protocol_codec::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
 };
+use protocol_codec::messages::{alter_share_group_offsets, update_features};
 use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -128,5 +129,26 @@ fn the_session_limit_error_waits_for_the_maximum_wait() {
     assert_eq!(first.call(2, &open("a", 0)).error_code, 0);
     assert!(!waiting.has_answer());
     drop(waiting);
+    broker.stop();
+}
+
+#[test]
+fn share_apis_are_unsupported_while_the_feature_is_disabled() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let feature_updates = vec![update_features::FeatureUpdateKey {
+        feature: "share.version".into(),
+        max_version_level: 0,
+        // A safe downgrade.
+        upgrade_type: 2,
+        ..Default::default()
+    }];
+    let disable = update_features::Request { feature_updates, ..Default::default() };
+    assert_eq!(client.call(2, &disable).error_code, 0);
+    let unsupported = ErrorCode::UnsupportedVersion.code();
+    assert_eq!(client.call(2, &fetch("g", "a", 0, Uuid::ONE)).error_code, unsupported);
+    let alter = alter_share_group_offsets::Request { group_id: "g".into(), topics: Vec::new() };
+    assert_eq!(client.call(0, &alter).error_code, unsupported);
     broker.stop();
 }
