@@ -459,12 +459,14 @@ fn end(
     mut answer: impl Answer,
     asker: Asker,
 ) -> Result<Answered, Fault> {
-    // Other brokers send these requests too.
+    // Other brokers send client requests too, with client IDs such as `broker-1-fetcher`.
+    let suffix = context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-"));
+    let is_broker = suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()));
     let is_handshake = matches!(
         context.api_key,
         ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
     );
-    if asker == Asker::Client && !is_handshake {
+    if asker == Asker::Client && !is_handshake && !is_broker {
         context.connection.count_as_client(&broker.net().clients);
     }
     let mut throttle = broker.client_quotas().record(&Usage {
