@@ -256,8 +256,11 @@ fn bytes_of(hex: &str) -> Bytes {
     digits.map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Returns whether both batches hold the same records, and `ours` has the offset deltas 0, 1, 2, ...
+/// Returns whether `kafka` needs a repair, and `ours` holds the same records with the offset deltas 0, 1, 2, ...
 fn is_repaired_copy(ours: &Bytes, kafka: &Bytes) -> bool {
+    const HEADER_BYTES: usize = 61;
+    let has_trailing_bytes =
+        kafka.len() > ours.len() && kafka[HEADER_BYTES..].starts_with(&ours[HEADER_BYTES..]);
     let (ours, kafka) = (Batch::read(ours).unwrap(), Batch::read(kafka).unwrap());
     let (ours, kafka) = (ours.view(), kafka.view());
     let header = BatchHeader {
@@ -271,7 +274,11 @@ fn is_repaired_copy(ours: &Bytes, kafka: &Bytes) -> bool {
         .iter()
         .zip(0..)
         .map(|(record, offset_delta)| RecordView { offset_delta, ..record.unwrap() });
-    header == *ours.header() && our_records.iter().map(Result::unwrap).eq(renumbered)
+    let has_wrong_deltas =
+        kafka_records.iter().zip(0..).any(|(record, delta)| record.unwrap().offset_delta != delta);
+    (has_trailing_bytes || has_wrong_deltas)
+        && header == *ours.header()
+        && our_records.iter().map(Result::unwrap).eq(renumbered)
 }
 
 fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
