@@ -69,7 +69,7 @@ pub enum Event {
     DeleteGroups(Token, Vec<StrBytes>),
     ConsumerHeartbeat(Token, Box<Beat>),
     DescribeConsumers(Token, Vec<StrBytes>),
-    /// A member of this group lives, though nothing can be written for it now.
+    /// Renews a member's session while the coordinator cannot write.
     Heard {
         token: Token,
         group_id: StrBytes,

@@ -36,7 +36,7 @@ use crate::coordinator::owned::owned_str;
 use crate::coordinator::timer::Timers;
 use crate::coordinator::{Limits, StateMachine};
 
-/// How long a request waits for the markers of a decided transaction, which take long only if a partition is
+/// How long a request waits for the markers of a decided transaction, which are slow only if a partition is
 /// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
 pub const PATIENCE_MS: i64 = 2_000;
 

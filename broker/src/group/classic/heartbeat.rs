@@ -1,4 +1,4 @@
-//! Heartbeat: the member lives, and learns whether it has to join again.
+//! Heartbeat: renews the member's session and reports whether it has to rejoin.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::heartbeat;

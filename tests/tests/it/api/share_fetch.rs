@@ -95,15 +95,15 @@ fn requests_are_validated_as_in_kafka() {
         let topic_id = known_topic(session, "share-validated", 1);
         let valid = || fetch("share-validated", "member", 0, topic_id);
         // The client would time out if the broker waited for records.
-        let patient = || Request { max_wait_ms: 600_000, ..valid() };
+        let long_wait = || Request { max_wait_ms: 600_000, ..valid() };
         for (case, request) in [
             ("long member id", Request { member_id: Some("m".repeat(37).into()), ..valid() }),
             ("null group id", Request { group_id: None, ..valid() }),
             ("renew and fetch", Request { is_renew_ack: true, ..valid() }),
             ("no session", Request { share_session_epoch: 1, ..valid() }),
-            ("no partitions", Request { topics: Vec::new(), ..patient() }),
-            ("no records", Request { max_records: 0, ..patient() }),
-            ("no bytes", Request { max_bytes: 0, ..patient() }),
+            ("no partitions", Request { topics: Vec::new(), ..long_wait() }),
+            ("no records", Request { max_records: 0, ..long_wait() }),
+            ("no bytes", Request { max_bytes: 0, ..long_wait() }),
         ] {
             let response = session.client.call(2, &request);
             session.note(case, &(response.error_code, response.error_message));
