@@ -210,3 +210,21 @@ fn the_status_reports_the_initial_delay_and_missing_client_tags() {
         }
     });
 }
+
+/// Kafka rejects the new topology until the group is deleted.
+#[test]
+fn an_empty_group_accepts_a_changed_topology() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, "old", 1, &[]);
+    let _ = create_topic(&mut client, "new", 2, &[]);
+    wait_for_coordinator(&mut client, OF_GROUP, "upgraded");
+    let old = joining("upgraded", "old", "old");
+    let _ = work(&mut client, &old);
+    assert_eq!(client.call(1, &Request { member_epoch: -1, topology: None, ..old }).error_code, 0);
+
+    let tasks = work(&mut client, &joining("upgraded", "new", "new")).active_tasks.unwrap();
+    assert_eq!(tasks[0].partitions, [0, 1]);
+    broker.stop();
+}
