@@ -148,8 +148,8 @@ async fn tell_share_coordinators(
             let done = timeout(PATIENCE, persister::change(&broker, &key, &question)).await;
             let why = match done {
                 Ok(Ok(())) => return Some((topic_id, partition)),
-                Ok(Err(refusal)) => refusal.message,
-                Err(_) => "it is away",
+                Ok(Err(refusal)) => refusal.to_string(),
+                Err(_) => "the request timed out".to_owned(),
             };
             tracing::warn!(share = %key, "The share coordinator does not let a group begin: {why}");
             None
