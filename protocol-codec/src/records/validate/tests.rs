@@ -111,7 +111,11 @@ fn numbers_at_their_limits_at_every_position_are_errors_in_every_codec() {
                 if at > 0 && bytes.len() - 1 < 64 {
                     bytes[0] = ((bytes.len() - 1) * 2) as u8;
                 }
-                assert!(validate(&around(&bytes, 1, kind)).is_err(), "{kind:?} {at} {number:?}");
+                // Any well-formed offset delta is accepted in an uncompressed batch, and replaced.
+                let is_renumbered = kind == Compression::None && at == 3 && number.len() <= 5;
+                let expected = is_renumbered.then(|| around(&record, 1, kind));
+                let stored = validate(&around(&bytes, 1, kind)).map(|valid| valid.to_bytes(0, -1));
+                assert_eq!(stored.ok(), expected, "{kind:?} {at} {number:?}");
             }
         }
     }
