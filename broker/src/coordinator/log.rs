@@ -73,6 +73,12 @@ pub trait CoordinatorLog: Send + Sync {
     /// the batch is durable, from any thread, perhaps before this returns; the caller holds no lock.
     fn append(&self, partition: i32, epoch: i32, write: Write, done: AppendDone);
 
+    /// Like [`CoordinatorLog::append`], for a write that a request has caused. The caller holds no partition's lock,
+    /// so the append may run on its thread.
+    fn append_for_request(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
+        self.append(partition, epoch, write, done);
+    }
+
     /// Whether as many replicas are in sync as an append needs.
     fn has_enough_in_sync(&self, partition: i32) -> bool;
 

@@ -236,10 +236,11 @@ impl<M: StateMachine> Shard<M> {
         if has_orders {
             self.owner.has_ordered();
         }
-        self.append(next);
+        self.append(next, asker);
     }
 
-    fn append(self: &Arc<Self>, next: Option<Result<Write, AppendError>>) {
+    /// Starts the next write, if there is one. `request` is the request that the current thread is handling.
+    fn append(self: &Arc<Self>, next: Option<Result<Write, AppendError>>, request: Option<Token>) {
         let write = match next {
             Some(Ok(write)) => write,
             Some(Err(error)) => return self.fail(self.inner.lock(), &error),
@@ -248,8 +249,9 @@ impl<M: StateMachine> Shard<M> {
         let ShardAt { partition, epoch, .. } = self.at;
         let done = self.appended();
         // A panic has dropped `done`, which ends the shard; who called goes on.
-        attempt(format_args!("an append to {}", M::TOPIC), || {
-            self.log.append(partition, epoch, write, done);
+        attempt(format_args!("an append to {}", M::TOPIC), || match request {
+            Some(_) => self.log.append_for_request(partition, epoch, write, done),
+            None => self.log.append(partition, epoch, write, done),
         });
     }
 
@@ -274,7 +276,7 @@ impl<M: StateMachine> Shard<M> {
         if has_orders {
             self.owner.has_ordered();
         }
-        self.append(next);
+        self.append(next, None);
     }
 
     fn fail(&self, mut inner: MutexGuard<'_, Inner<M>>, error: &AppendError) {

@@ -20,6 +20,7 @@ use crate::coordinator::log::{
     AppendDone, AppendError, CoordinatorLog, DECOMPRESSED_BATCH_BYTES_MAX, ReplayError, Write,
 };
 use crate::error_mapping::ToErrorCode;
+use crate::watchdog;
 
 /// How often an append that waits for a hung directory checks whether it can proceed.
 const HUNG_RETRY: Duration = Duration::from_millis(50);
@@ -159,6 +160,19 @@ impl CoordinatorLog for ReplicaLog {
         runtime.spawn_blocking(move || {
             blocking::allow(|| log.append_blocking(partition, epoch, &write, done));
         });
+    }
+
+    fn append_for_request(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
+        // Switching threads is slower than the append. If the disk hangs, the watchdog abandons a watched task.
+        if watchdog::Task::current().is_none() {
+            return self.append(partition, epoch, write, done);
+        }
+        match self.try_append(partition, epoch, &write) {
+            Err(NotAppended::Hung) => self.append(partition, epoch, write, done),
+            Err(NotAppended::Failed(error)) => done(Err(error)),
+            Ok(None) => done(Ok(())),
+            Ok(Some((log, end))) => when_committed(&log, end, epoch, done),
+        }
     }
 
     fn has_enough_in_sync(&self, partition: i32) -> bool {
