@@ -21,7 +21,7 @@ pub async fn handle(
     let asked = Asked::new(broker, context, &group_id);
     let topics = asked.topics(topics, |_| false);
     let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
+    for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let topic_id = topic.topic_id;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for one in topic.partitions {
