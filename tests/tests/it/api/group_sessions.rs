@@ -83,6 +83,7 @@ fn members_keep_their_sessions_when_their_connections_close() {
     let _ = work(&mut connect(), &static_streams("old"));
 
     wait_for_session_expiry(client, 7_000);
+    let client = &mut connect();
     let error_codes = [
         client.call(4, &classic).error_code,
         client.call(1, &consumer.request()).error_code,
