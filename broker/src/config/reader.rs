@@ -276,19 +276,23 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A replication factor, capped to the size of the cluster.
+    /// Reads a replication factor. A default is capped to the expected size of the cluster. An explicit value is capped
+    /// only on a single node that no other node can join.
     fn replicas(&self, name: &str, warnings: &mut Vec<String>) -> i16 {
         let wanted = self.number(name);
-        if let Some(setting) = self.layers.given(name)
-            && wanted > self.cluster_size
-            && setting.origin != Origin::BuiltIn
-        {
-            let (origin, size) = (&setting.origin, self.cluster_size);
+        let explicit = self.layers.given(name).filter(|setting| setting.origin != Origin::BuiltIn);
+        let factor = match explicit {
+            Some(_) if self.cluster_size > 1 => wanted,
+            Some(_) | None => wanted.min(self.cluster_size),
+        };
+        if let Some(setting) = explicit.filter(|_| factor < wanted) {
+            let origin = &setting.origin;
             warnings.push(format!(
-                "{origin}: {name}={wanted}: one broker can keep one replica, so it is {size}"
+                "{origin}: {name}={wanted}: using 1, because this is a single node without a \
+                 controller listener. Set the key to 1, or configure a cluster."
             ));
         }
-        i16::try_from(wanted.min(self.cluster_size)).unwrap_or(1)
+        i16::try_from(factor).unwrap_or(1)
     }
 
     pub(super) fn groups(&self, warnings: &mut Vec<String>) -> GroupConfig {

@@ -319,7 +319,7 @@ fn the_command_line_beats_the_environment_beats_the_file() {
 fn a_replication_factor_above_the_cluster_size_is_capped_and_said() {
     let loaded = load("offsets.topic.replication.factor=3").unwrap();
     assert_eq!(loaded.config.offsets.offsets_topic_replication_factor, 1);
-    assert!(loaded.warnings[1].contains("one broker can keep one replica"));
+    assert!(loaded.warnings[1].contains("using 1, because this is a single node"));
     let loaded = load("transaction.state.log.replication.factor=3").unwrap();
     assert_eq!(loaded.config.transactions.state_log_replication_factor, 1);
     let loaded = load("share.coordinator.state.topic.replication.factor=3").unwrap();
@@ -474,7 +474,8 @@ fn the_nodes_of_the_quorum_are_those_that_are_listed() {
     let without_listener = load(voters).unwrap_err();
     assert!(without_listener.contains("CONTROLLER://:9093"), "{without_listener}");
     let factors = load(&format!("{listeners}{voters}\ndefault.replication.factor=3")).unwrap();
-    assert_eq!(factors.config.topics.default_replication_factor, 2);
+    assert_eq!(factors.config.topics.default_replication_factor, 3);
+    assert_eq!(factors.config.offsets.offsets_topic_replication_factor, 2);
 }
 
 #[test]
