@@ -18,8 +18,8 @@ const COMMAND: &str = "UPDATE_DOCS=1 cargo test -p broker compatibility";
 fn begun(title: &str) -> String {
     format!(
         "# {title}\n\n\
-         This page is made from the tables that the broker itself works with; do not edit it.\n\
-         To make it again: `{COMMAND}`\n\n"
+         This page is generated from the broker's own tables, unless a section says otherwise.\n\
+         To regenerate it, run `{COMMAND}`.\n\n"
     )
 }
 
@@ -30,8 +30,8 @@ fn document() -> String {
     differences(&mut page);
     page.push_str(
         "## Configuration\n\n\
-         Every key of Kafka is known. [CONFIGURATION.md](CONFIGURATION.md) says what each does, which \
-         ones have no effect yet, and with which ones the broker refuses to start.\n\n",
+         Every key of Kafka is known. [CONFIGURATION.md](CONFIGURATION.md) describes each key, \
+         including those that have no effect and those that prevent startup.\n\n",
     );
     errors(&mut page);
     page
@@ -41,7 +41,8 @@ fn apis(page: &mut String) {
     page.push_str(
         "## APIs\n\n\
          Versions served here, beside those of Kafka. An API that is not served is not advertised \
-         by ApiVersions, so that clients do not try it.\n\n\
+         by ApiVersions, so that clients do not try it. Apart from keys 34, 93 and 94, those APIs \
+         are only used between Kafka's own nodes.\n\n\
          | key | API | here | Kafka |\n|---:|---|---|---|\n",
     );
     for api in ApiKey::ALL {
@@ -52,7 +53,7 @@ fn apis(page: &mut String) {
         let versions = |first: i16, last: i16| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
         };
-        let here = dispatch::find(*api).map_or("not yet".to_owned(), |served| {
+        let here = dispatch::find(*api).map_or("not served".to_owned(), |served| {
             versions(*served.versions.start(), *served.versions.end())
         });
         let theirs = versions(*kafka.start(), *kafka.end());

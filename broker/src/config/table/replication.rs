@@ -48,7 +48,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A follower that has not caught up for this long leaves the in-sync replicas. \
          Unless this key is set, a follower that cannot reach its leader leaves them after about 5 s."),
     string("replica.selector.class").acted(
-        "What chooses the replica a consumer reads from: the leader, or one in the consumer's rack."),
+        "Selects the replica that a consumer reads from. RackAwareReplicaSelector is built in. With \
+         any other class, consumers read from the leader."),
     int("replica.socket.receive.buffer.bytes").default("65536").acted(
         "The receive buffer of the connections that replicate from leaders. The kernel tunes \
          the buffer if this key is not set or is -1."),

@@ -98,7 +98,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .not_implemented(reasons::TIERED_STORAGE,
         "Whether the tiered part is deleted when tiered storage is switched off."),
     boolean("remote.storage.enable").default("false").not_implemented(reasons::TIERED_STORAGE,
-        "Whether old segments go to the remote tier."),
+        "Whether old segments go to the remote tier. The value true is rejected."),
     long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).acted(
         "Largest size of a partition's log before old segments are deleted; -1 has no limit."),
     long("retention.ms").default("604800000").min(-1)
