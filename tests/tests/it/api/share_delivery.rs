@@ -162,7 +162,7 @@ fn rejected_acknowledgements_have_the_codes_and_messages_of_kafka() {
         let renewed = owner.acknowledge(session, &[(0, 1, RENEW)]);
         assert_eq!(renewed.0, ErrorCode::InvalidRecordState.code());
         session.note("renew", &renewed);
-        let cases: [(&str, &[(i64, i64, i8)]); 7] = [
+        let cases: [(&str, &[_]); 7] = [
             ("of another member", &[(0, 1, ACCEPT)]),
             ("partly undelivered", &[(2, 3, ACCEPT)]),
             ("undelivered", &[(3, 3, ACCEPT)]),
