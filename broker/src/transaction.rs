@@ -10,7 +10,7 @@
 //! Around the machine is what every coordinator has: [`crate::coordinator`].
 //!
 //! Where Kafka answers CONCURRENT_TRANSACTIONS because the last transaction is being finished, and the
-//! client sleeps, the request waits here, for [`machine::PATIENCE_MS`] at most.
+//! client sleeps, the request waits here, for [`machine::MARKER_WAIT_MS`] at most.
 
 pub mod api;
 pub mod holding;

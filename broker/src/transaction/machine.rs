@@ -38,7 +38,7 @@ use crate::coordinator::{Limits, StateMachine};
 
 /// How long a request waits for the markers of a decided transaction, which are slow only if a partition is
 /// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
-pub const PATIENCE_MS: i64 = 2_000;
+pub const MARKER_WAIT_MS: i64 = 2_000;
 
 /// By how much a record grows at most until its transaction has ended: what is known of the next producer.
 const ENDING_BYTES_MAX: usize = 64;
@@ -244,7 +244,7 @@ impl Machine {
     pub(super) fn park(&mut self, now: Now, id: &StrBytes, event: Event) {
         let parked = self.parked.entry(owned_str(id)).or_default();
         if parked.is_empty() {
-            let at_ms = now.ms.saturating_add(PATIENCE_MS);
+            let at_ms = now.ms.saturating_add(MARKER_WAIT_MS);
             self.timers.set(TimerKey::Patience(owned_str(id)), at_ms);
         }
         parked.push(event);

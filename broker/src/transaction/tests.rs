@@ -11,7 +11,7 @@ use storage::TransactionVersion;
 
 use super::TransactionConfig;
 use super::event::{Add, Answer, End, Event, Init, Now, Outcome, Token};
-use super::machine::{Machine, PATIENCE_MS};
+use super::machine::{MARKER_WAIT_MS, Machine};
 use super::state::{Decision, EPOCH_LAST, Partitions, Producer, TransactionState};
 use crate::coordinator::StateMachine;
 use crate::coordinator::machine::MachineRecord;
@@ -332,7 +332,7 @@ fn who_waits_for_a_leader_that_is_away_is_answered_in_time() {
     let ending = world.end(producer, Decision::Commit).unwrap_err();
     let next = world.add(producer, 0).unwrap_err();
     let rival = world.init(None).unwrap_err();
-    world.pass(PATIENCE_MS);
+    world.pass(MARKER_WAIT_MS);
     assert_eq!(world.answer(ending), goes_on(producer).ok(), "what is decided stays so");
     assert_eq!(world.answer(next), refused(ErrorCode::ConcurrentTransactions).ok());
     let busy = Answer::Producer(Err(ErrorCode::ConcurrentTransactions));

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::TRANSACTION_STATE_TOPIC;
 use super::event::Add;
-use super::machine::PATIENCE_MS;
+use super::machine::MARKER_WAIT_MS;
 use super::state::Partitions;
 use crate::broker::Broker;
 use crate::config::{AddPartitionsRetry, BrokerConfig};
@@ -100,7 +100,7 @@ async fn retry<F: Future<Output = Result<Partitions, ErrorCode>>>(
     mut attempt: impl FnMut() -> F,
     is_retriable: impl Fn(ErrorCode) -> bool,
 ) -> Result<Partitions, ErrorCode> {
-    let timeout = config.timeout.unwrap_or(Duration::from_millis(PATIENCE_MS.unsigned_abs()));
+    let timeout = config.timeout.unwrap_or(Duration::from_millis(MARKER_WAIT_MS.unsigned_abs()));
     let deadline = Instant::now() + timeout;
     let mut pause = config.backoff.unwrap_or(PAUSE_MIN);
     loop {

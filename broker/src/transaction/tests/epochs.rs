@@ -187,13 +187,13 @@ fn who_waits_in_vain_hears_as_whom_it_goes_on() {
     let producer = world.begin();
     assert_eq!(world.add(producer, 0), DONE);
     let ending = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
-    world.pass(PATIENCE_MS);
+    world.pass(MARKER_WAIT_MS);
     let Some(Answer::Producer(Ok(next))) = world.answer(ending) else { panic!("no answer") };
     assert_eq!((next.epoch, next.id != producer.id), (0, true));
     // Its next transaction waits for this one, and so does its end.
     let adding = world.add(next, 0).unwrap_err();
     let nothing = world.end_as(EPOCH_PER_TRANSACTION, next, Decision::Commit).unwrap_err();
-    world.pass(PATIENCE_MS);
+    world.pass(MARKER_WAIT_MS);
     assert_eq!(world.answer(adding), refused(ErrorCode::ConcurrentTransactions).ok());
     assert_eq!(world.answer(nothing), fenced(ErrorCode::ConcurrentTransactions).ok());
     world.finish();
