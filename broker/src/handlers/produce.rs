@@ -338,7 +338,11 @@ impl<'a> Produce<'a> {
             Err(AppendError::Unverified(guard)) => return Ok(Written::Not(guard)),
             Err(error) => {
                 self.has_resigned |= matches!(error, AppendError::NotLeader { .. });
-                return Err(append_refused(partition, &error).with_log_start(log));
+                let refusal = append_refused(partition, &error);
+                // Kafka rejects a fenced transactional batch during verification, without the log start offset.
+                let is_fenced = refusal.code == ErrorCode::InvalidProducerEpoch
+                    && batch.header().attributes.is_transactional();
+                return Err(if is_fenced { refusal } else { refusal.with_log_start(log) });
             }
         };
         if !appended.duplicate {

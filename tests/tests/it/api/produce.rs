@@ -10,6 +10,7 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::tool::kcat;
 use tests::topics::create_topic;
+use tests::transactions::Producer;
 
 /// A time that lies in the past for every test run.
 const TIMESTAMP: i64 = 1_700_000_000_000;
@@ -285,6 +286,21 @@ fn refusals_come_in_kafkas_words() {
         let keyless = builder.build().unwrap();
         for records in [keyless, Bytes::from(vec![b'x'; 61]), Bytes::from(vec![0; 61])] {
             let _ = session.ask(9, &request("produce-words", Uuid::ZERO, 9, 0, records));
+        }
+    });
+}
+
+#[test]
+fn a_fenced_transactional_producer_gets_the_same_response_as_on_kafka() {
+    wire(|session| {
+        let name = "produce-fenced";
+        let _ = session.topic(name, 1);
+        let records = [(0, b"value".to_vec())];
+        let fenced = Producer::begin(&mut session.client, name);
+        let successor = Producer::begin(&mut session.client, name);
+        assert_eq!(successor.add_partition(&mut session.client, 3, name), 0);
+        for producer in [successor, fenced] {
+            let _ = session.ask(9, &producer.records((name, &[0]), &records));
         }
     });
 }
