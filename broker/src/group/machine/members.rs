@@ -40,12 +40,12 @@ impl Machine {
         let mut ctx = context!(self, now, &mut out);
         match self.groups.get_mut(&request.group_id) {
             Some(Group::Classic(group)) => join::join(&mut ctx, group, token, join),
-            group => {
-                let error = group.map_or(ErrorCode::UnknownMemberId, |_of_another_kind| {
-                    ErrorCode::InconsistentGroupProtocol
-                });
-                ctx.reply_join_error(token, &request.member_id, error);
-            }
+            Some(_) => ctx.reply_join_error(
+                token,
+                &StrBytes::default(),
+                ErrorCode::InconsistentGroupProtocol,
+            ),
+            None => ctx.reply_join_error(token, &request.member_id, ErrorCode::UnknownMemberId),
         }
         self.finish(now, out, replayed)
     }

@@ -1,7 +1,7 @@
 //! Streams groups: heartbeats, and members that have no business there.
 
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::join_group;
+use protocol_codec::{ErrorCode, StrBytes};
 
 use super::Machine;
 use crate::coordinator::StateMachine;
@@ -47,7 +47,7 @@ impl Machine {
         let Some(Group::Streams(group)) = self.groups.get(&request.group_id) else { return false };
         if !group.members.is_empty() {
             let error = ErrorCode::InconsistentGroupProtocol;
-            context!(self, now, out).reply_join_error(token, &request.member_id, error);
+            context!(self, now, out).reply_join_error(token, &StrBytes::default(), error);
             return true;
         }
         for record in tombstones(group) {

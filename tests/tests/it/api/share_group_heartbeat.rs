@@ -66,6 +66,7 @@ fn members_have_the_same_partition_and_go() {
         let (group, one, two) = ("share-members", "one", "two");
         let epoch = join(session, group, one, "share-members");
         let _ = join(session, group, two, "share-members");
+        let _ = session.ask(3, &super::join_group::request(group, "classic", &["range"]));
         for (member, epoch) in [(one, epoch + 100), (two, -1), (two, -1), ("three", 1), (one, -1)] {
             let answer = session.client.call(1, &request(group, member, epoch, None));
             session.note(member, &(answer.error_code, answer.member_epoch));
