@@ -200,12 +200,43 @@ impl ControllerHandle {
     async fn wait_for_leader(&self, before: Option<i32>) -> Option<i32> {
         let mut leader = self.watch_leader();
         let changed = leader.wait_for(|leader| *leader != before);
-        // What matters is that some time has passed.
-        let _elapsed = tokio::time::timeout(RETRY, changed).await;
+        // The result holds the channel's read lock. Taking that lock again deadlocks if the raft thread has
+        // started to wait for the write lock in between.
+        drop(tokio::time::timeout(RETRY, changed).await);
         self.leader()
     }
 }
 
 fn encode(command: &Command) -> Result<Vec<u8>, ControllerError> {
     serde_json::to_vec(command).map_err(|error| ControllerError::Internal(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, mpsc};
+    use std::thread;
+
+    use super::*;
+    use crate::peers::NoPeers;
+
+    #[test]
+    fn waiting_for_a_leader_does_not_deadlock_with_the_raft_thread() {
+        let (handle, _publisher) = ControllerHandle::manual(1, 2, Arc::new(NoPeers)).unwrap();
+        let shared = handle.shared().clone();
+        let reader = thread::spawn(move || {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            for _ in 0..100_000 {
+                assert_eq!(runtime.block_on(handle.wait_for_leader(None)), Some(2));
+            }
+        });
+        let (finished, has_finished) = mpsc::channel();
+        thread::spawn(move || {
+            while !reader.is_finished() {
+                shared.set_quorum(QuorumStatus { leader: Some(2), ..QuorumStatus::default() });
+            }
+            finished.send(reader.join().is_ok()).unwrap();
+        });
+        assert_eq!(has_finished.recv_timeout(Duration::from_secs(120)), Ok(true));
+    }
 }

@@ -361,10 +361,10 @@ impl ControllerHandle {
     /// Waits until the image is current.
     pub async fn ready(&self) -> Result<Arc<MetadataImage>, ControllerError> {
         let mut state = self.state.clone();
-        match state.wait_for(|state| *state != ControllerState::Starting).await.as_deref() {
-            Ok(ControllerState::Ready) => Ok(self.image()),
-            Ok(_) | Err(_) => Err(self.stopped()),
-        }
+        let started = state.wait_for(|state| *state != ControllerState::Starting).await;
+        // This releases the channel's read lock, which `stopped` takes again.
+        let is_ready = started.is_ok_and(|state| *state == ControllerState::Ready);
+        if is_ready { Ok(self.image()) } else { Err(self.stopped()) }
     }
 
     /// Watches the controller's life: a broker whose controller has failed must stop too.
@@ -430,7 +430,11 @@ impl ControllerHandle {
             reached = applied.wait_for(|applied| *applied >= index) => {
                 reached.map(|_| ()).map_err(|_| self.stopped())
             }
-            _stopped = state.wait_for(ControllerState::is_over) => Err(self.stopped()),
+            over = state.wait_for(ControllerState::is_over) => {
+                // `stopped` takes the channel's read lock again.
+                drop(over);
+                Err(self.stopped())
+            }
         }
     }
 
