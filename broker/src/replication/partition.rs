@@ -375,7 +375,7 @@ impl Partition {
         current_leader_epoch: i32,
     ) -> Result<(Option<&Arc<Log>>, Leadership), NotUsable> {
         let leadership = self.leadership();
-        if current_leader_epoch != -1 && current_leader_epoch < leadership.epoch {
+        if current_leader_epoch >= 0 && current_leader_epoch < leadership.epoch {
             return Err(NotUsable::Fenced(leadership));
         }
         if current_leader_epoch > leadership.epoch {

@@ -67,7 +67,7 @@ fn errors() {
             let _ = session.ask(version, &asked("list-offsets-errors", 4, -1, -1));
             let _ = session.ask(version, &asked("list-offsets-missing", 0, -1, -1));
         }
-        for epoch in [-2, 0, 1, 99] {
+        for epoch in [0, 1, 99] {
             let _ = session.ask(5, &asked("list-offsets-errors", 0, -1, epoch));
         }
         let _ = session.ask(5, &asked("list-offsets-errors", 0, -77, -1));
