@@ -34,6 +34,9 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// have to be closed within them too.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// How long the start of the redirect time waits for the leaders to move.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The least time that a shutdown waits to be fenced after it has redirected its clients.
 const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -58,6 +61,8 @@ pub(super) struct Lifecycle {
     /// What the controller answered last.
     state: watch::Receiver<Option<HeartbeatState>>,
     beating: JoinHandle<()>,
+    controller: ControllerHandle,
+    broker_id: i32,
 }
 
 impl Lifecycle {
@@ -66,12 +71,13 @@ impl Lifecycle {
         let (wish, wishes) = watch::channel(BrokerWish::Serve);
         let (answers, state) = watch::channel(None);
         let controller = membership.controller.clone();
+        let broker_id = membership.registration.broker_id;
         let beating = tokio::spawn(membership.beat(wishes, answers));
-        let mut lifecycle = Self { wish, state, beating };
+        let mut lifecycle = Self { wish, state, beating, controller, broker_id };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {
             // Heartbeats end only with the controller, which says why.
-            controller.ready().await?;
+            lifecycle.controller.ready().await?;
         }
         Ok(lifecycle)
     }
@@ -107,11 +113,17 @@ impl Lifecycle {
             let is_over = |state: &Option<HeartbeatState>| {
                 state.is_some_and(|state| state.fenced || state.may_shut_down)
             };
+            // Clients are redirected only once the leaders have moved.
+            let moved = timeout(MOVE_TIMEOUT, leaders_moved(&self.controller, self.broker_id));
+            let redirected = async {
+                let _elapsed = moved.await;
+                sleep(redirect_time).await;
+            };
             tokio::select! {
                 biased;
                 state = self.state.wait_for(is_over) => drop(state),
                 () = end_redirect => {}
-                () = sleep(redirect_time) => {}
+                () = redirected => {}
             }
         }
         self.wish.send_replace(BrokerWish::ShutDown);
@@ -120,6 +132,18 @@ impl Lifecycle {
             |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
         if timeout_at(deadline, self.state.wait_for(may_go)).await.is_err() {
             tracing::warn!("Stopping although other brokers have not taken over everything");
+        }
+    }
+}
+
+/// Waits until this broker's metadata shows it in controlled shutdown, or the controller stops.
+async fn leaders_moved(controller: &ControllerHandle, broker_id: i32) {
+    loop {
+        let image = controller.image();
+        if image.brokers.get(broker_id).is_some_and(|own| own.in_controlled_shutdown)
+            || controller.applied(image.last_applied.index + 1).await.is_err()
+        {
+            return;
         }
     }
 }
