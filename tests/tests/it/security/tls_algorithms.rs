@@ -20,6 +20,11 @@ certificatePolicies=critical,@statement
 [statement]
 policyIdentifier=1.2.3.4
 CPS=http://example.com/cps
+[no_policy]
+2.5.29.32=critical,DER:3000
+[constrained]
+certificatePolicies=critical,1.2.3.4
+policyConstraints=requireExplicitPolicy:0
 [unknown]
 certificatePolicies=critical,1.2.3.4
 1.2.3.5=critical,ASN1:NULL
@@ -46,6 +51,9 @@ issue by-pss p256 pss $v3 plain -sigopt rsa_pss_saltlen:digest
 issue by-pss384 p256 pss384 $v3 plain
 issue long-salt p256 pss $v3 plain -sigopt rsa_pss_saltlen:max
 issue by-rsa1024 p256 rsa1024 $v3 plain
+issue sha1-by-rsa1024 p256 rsa1024 $v3 plain -sha1
+issue no-policy p256 rsa $v3 no_policy
+issue constrained p256 rsa $v3 constrained
 issue md5 p256 rsa $v3 plain -md5
 issue v1-by-p521 p256 p521 -sha512
 issue policies p256 rsa $v3 policies
@@ -187,7 +195,9 @@ fn the_log_names_the_reason_for_rejecting_a_client() {
         assert!(!listener.connect(options).success, "{options}");
         let _ = listener.broker.process().wait_for_line(reason);
     }
-    assert!(!listener.connect("cert=forged").success);
+    for options in ["cert=forged", "cert=sha1-by-rsa1024", "cert=no-policy", "cert=constrained"] {
+        assert!(!listener.connect(options).success, "{options}");
+    }
     assert!(listener.connect("cert=p256").success);
 
     let node = setup.node("rsa1024", "none", &free_port().to_string());

@@ -107,6 +107,7 @@ fn path_length(certificate: &X509Certificate<'_>) -> Option<u32> {
 fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     // What it says outside of what is signed must be what it says inside.
     certificate.signature_algorithm == certificate.signature
+        && unsupported::key(issuer.public_key()).is_none()
         && (certificate.verify_signature(Some(issuer.public_key())).is_ok()
             || is_signed_with_webpki_algorithm(certificate, issuer))
 }
@@ -138,8 +139,15 @@ fn limits_no_names(authority: &X509Certificate<'_>) -> bool {
 
 /// Refuses what is critical and not looked at here.
 fn only_known(certificate: &X509Certificate<'_>) -> Result<(), Option<Error>> {
-    for extension in certificate.extensions().iter().filter(|extension| extension.critical) {
+    for extension in certificate.extensions() {
         match extension.parsed_extension() {
+            // The policies of a chain are not compared, so a CA that requires a common policy cannot be satisfied.
+            ParsedExtension::PolicyConstraints(constraints)
+                if constraints.require_explicit_policy.is_some() =>
+            {
+                return Err(None);
+            }
+            _ if !extension.critical => {}
             ParsedExtension::BasicConstraints(_)
             | ParsedExtension::KeyUsage(_)
             | ParsedExtension::ExtendedKeyUsage(_)
@@ -156,6 +164,9 @@ fn only_known(certificate: &X509Certificate<'_>) -> Result<(), Option<Error>> {
 /// The broker requires no particular policy, so every policy is acceptable (RFC 5280, section 6.1). It does not
 /// interpret qualifiers, so it must reject them in a critical extension (section 4.2.1.4).
 fn check_critical_policies(policies: &[PolicyInformation<'_>]) -> Result<(), Option<Error>> {
+    if policies.is_empty() {
+        return Err(None);
+    }
     if policies.iter().any(|policy| policy.policy_qualifiers.is_some()) {
         return Err(Some(Unsupported::PolicyQualifiers.into()));
     }
