@@ -17,6 +17,7 @@ use crate::share::deletion;
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let group = &request.group_id;
     let states = match check_group_access(broker, context, Operation::Delete, group) {
+        Ok(()) if group.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
         Ok(()) => broker.groups().share_states(group, true).await,
         Err(error) => Err(error.into()),
     };

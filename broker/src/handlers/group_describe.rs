@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ApiKey, ErrorCode, StrBytes};
 
 use super::authorized_operations;
 use crate::broker::Broker;
@@ -30,6 +30,10 @@ pub(super) async fn describe<D: Described, A: Future<Output = Vec<D>>>(
     let (seen, denied): (Vec<_>, Vec<_>) = group_ids.into_iter().partition(sees);
     let refused = |id: StrBytes| D::refused(id.clone(), Resource::Group(&id).denied());
     let mut groups: Vec<D> = denied.into_iter().map(refused).collect();
+    // Only a classic group can have an empty ID.
+    let is_valid = |id: &StrBytes| !id.is_empty() || context.api_key == ApiKey::DescribeGroups;
+    let (seen, invalid): (Vec<_>, Vec<_>) = seen.into_iter().partition(is_valid);
+    groups.extend(invalid.into_iter().map(|id| D::refused(id, ErrorCode::InvalidGroupId)));
     let mut described = ask(seen).await;
     if operations {
         for group in described.iter_mut().filter(|group| group.is_shown()) {

@@ -24,6 +24,8 @@ pub(crate) fn delete(
     offsets: &Offsets,
     request: &Request,
 ) -> Response {
+    // A share group has no committed offsets, so Kafka treats it as unknown.
+    let group = group.filter(|group| !matches!(group, Group::Share(_)));
     let Some(group) = group else { return error_response(ErrorCode::GroupIdNotFound) };
     if !group.may_delete_offsets() {
         return error_response(ErrorCode::NonEmptyGroup);
