@@ -9,3 +9,4 @@ mod flink;
 mod network_faults;
 mod old_clients;
 mod streams;
+mod tools;

@@ -31,6 +31,5 @@ mod second_oracle;
 mod security;
 mod startup;
 mod tidy;
-mod tools;
 mod transactions;
 mod walkthroughs;
