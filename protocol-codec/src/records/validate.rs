@@ -1,7 +1,7 @@
 //! What the broker checks of a batch that a client produces, before it is appended.
 //!
 //! The checks and their order are Kafka's (`ProduceRequest`, `UnifiedLog` and `LogValidator` of 4.4), and what
-//! is accepted here is readable by every consumer. Kafka stores some batches that consumers cannot read completely.
+//! is accepted here is readable by the Java consumer. Kafka stores some batches that consumers cannot read completely.
 //! Those with wrong offset deltas or trailing bytes are repaired (`repair.rs`). Those whose compressed data is damaged,
 //! or whose record sizes do not add up, are rejected. Payloads that cannot be decompressed are `INVALID_RECORD`
 //! where Kafka says `UNKNOWN_SERVER_ERROR`.

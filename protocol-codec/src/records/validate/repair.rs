@@ -19,8 +19,8 @@ use crate::records::varint::{
 /// Repairs `payload` and the length in `header`. Returns whether the payload changed, in which case the caller
 /// must update the CRC.
 ///
-/// Renumbering can add up to four bytes to each record. `max.message.bytes` is not checked again, because it limits
-/// what the producer sends.
+/// Renumbering can add up to four bytes to each record. The log checks `max.message.bytes` against the
+/// repaired size.
 #[inline]
 pub(super) fn repair(
     header: &mut BatchHeader,
