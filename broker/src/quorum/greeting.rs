@@ -126,8 +126,9 @@ fn say_if_strange(greeting: &Greeting, identity: &Identity) {
         && !know_each_other(theirs, &ours)
     {
         tracing::error!(
-            "Node {} is of another cluster that has the same id, {}: neither knows the other's \
-             voters. One of the two must be emptied, or taken off the list",
+            "Node {} has this cluster's ID, {}, but reports none of the same voters. The report can \
+             be outdated after disks were replaced. Compare `barnabas cluster status` on both \
+             nodes before you change or delete anything: different quorums mean two clusters",
             greeting.from.node_id,
             ours.cluster_id
         );
