@@ -1,5 +1,5 @@
-//! How long it takes until everybody in a group consumes again when a member joins or leaves: Kafka's
-//! own Java consumers, with their defaults, at Barnabas and at Apache Kafka in turn, in one table.
+//! Measures how long a group takes to resume consuming after a member joins or leaves. It runs Java consumers
+//! with default settings against Barnabas and Apache Kafka in turn.
 //!
 //! `cargo run --profile dist -p tests --bin rebalance -- [rounds] [barnabas|kafka] [consumer|classic]`, after
 //! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. `tests/java/Rebalance.java` says what the

@@ -2,9 +2,8 @@
 //!
 //! - A certificate that lies itself in the truststore is believed, whatever else it says.
 //! - Only authorities vouch for others. Who lies in the truststore for himself does not: webpki would let him.
-//! - webpki judges the others. It is stricter than Java about their form: it refuses X.509 version 1,
-//!   authorities that stand for themselves, SHA-1, and critical certificate policies. What it refuses is judged
-//!   again by `chain.rs`.
+//! - webpki validates the other certificates. Unlike Java, it rejects X.509 version 1, a CA certificate used as a
+//!   leaf, SHA-1, and critical certificate policies. `chain.rs` validates a rejected chain again.
 
 mod chain;
 

@@ -13,9 +13,9 @@ fn batch_optimized(records_max: i64, batch_size: i64) -> Asked {
 }
 
 /// Fetches once, releases all acquired records and returns their number.
-fn fail(partition: &mut SharePartition, asked: &Asked, log: &[LogBatch]) -> i64 {
+fn fail(partition: &mut SharePartition, request: &Asked, log: &[LogBatch]) -> i64 {
     let from = partition.next_offset(0).unwrap();
-    let acquired = partition.acquire(0, asked, from, log);
+    let acquired = partition.acquire(0, request, from, log);
     for one in &acquired {
         partition.acknowledge(0, "a", &ack(one.first, one.last, AckType::Release)).unwrap();
     }
@@ -35,8 +35,8 @@ fn each_failure_after_half_of_the_limit_halves_the_batch() {
     let small_batches: Vec<_> = (0..500).map(|offset| records(offset, offset)).collect();
     for log in [&[records(0, 499)][..], &small_batches[..]] {
         for (limit, expected) in cases {
-            let (mut partition, asked) = (partition(limit), batch_optimized(500, 500));
-            let sizes: Vec<_> = (0..limit).map(|_| fail(&mut partition, &asked, log)).collect();
+            let (mut partition, request) = (partition(limit), batch_optimized(500, 500));
+            let sizes: Vec<_> = (0..limit).map(|_| fail(&mut partition, &request, log)).collect();
             assert_eq!(sizes, expected, "delivery limit {limit}");
         }
     }
@@ -44,31 +44,31 @@ fn each_failure_after_half_of_the_limit_halves_the_batch() {
 
 #[test]
 fn a_throttled_batch_is_not_delivered_with_other_records() {
-    let (mut partition, asked) = (partition(5), batch_optimized(500, 10));
+    let (mut partition, request) = (partition(5), batch_optimized(500, 10));
     let log = [records(0, 9), records(10, 19), records(20, 29)];
-    assert_eq!(rows(&partition.acquire(0, &asked, 0, &log[..1])), [(0, 9, 1)]);
+    assert_eq!(rows(&partition.acquire(0, &request, 0, &log[..1])), [(0, 9, 1)]);
     for _ in 0..3 {
-        assert_eq!(fail(&mut partition, &asked, &log[..2]), 10);
+        assert_eq!(fail(&mut partition, &request, &log[..2]), 10);
     }
     partition.acknowledge(0, "a", &ack(0, 9, AckType::Release)).unwrap();
     write(&mut partition);
     for expected in [(0, 9, 2), (10, 14, 4), (15, 19, 4), (20, 29, 1)] {
-        assert_eq!(rows(&partition.acquire(0, &asked, expected.0, &log)), [expected]);
+        assert_eq!(rows(&partition.acquire(0, &request, expected.0, &log)), [expected]);
     }
 }
 
 #[test]
 fn the_throttle_is_relative_to_the_requested_batch_size() {
-    let (mut partition, asked) = (partition(5), batch_optimized(40, 20));
+    let (mut partition, request) = (partition(5), batch_optimized(40, 20));
     let log = [records(0, 9), records(10, 19), records(20, 29), records(30, 39)];
-    assert_eq!([(); 4].map(|()| fail(&mut partition, &asked, &log)), [40, 40, 40, 10]);
+    assert_eq!([(); 4].map(|()| fail(&mut partition, &request, &log)), [40, 40, 40, 10]);
 }
 
 #[test]
 fn the_lower_of_the_record_limit_and_the_throttle_applies() {
     for (records_max, expected) in [(30, 30), (80, 50)] {
-        let (mut partition, asked) = (partition(5), asked("a", records_max));
-        let sizes = [(); 4].map(|()| fail(&mut partition, &asked, &[records(0, 99)]));
+        let (mut partition, request) = (partition(5), asked("a", records_max));
+        let sizes = [(); 4].map(|()| fail(&mut partition, &request, &[records(0, 99)]));
         assert_eq!(sizes, [records_max, records_max, records_max, expected]);
     }
 }
