@@ -68,8 +68,9 @@ pub enum FormationError {
     )]
     ClusterId { node_id: i32, theirs: Arc<str>, ours: Arc<str> },
     #[error(
-        "nodes {first} and {second} belong to two clusters that know nothing of each other; one of \
-         them must be emptied, or taken off the list of voters"
+        "nodes {first} and {second} have no voter in common, so they appear to belong to different \
+         clusters. Compare `barnabas cluster status` on both, and list only the nodes of one cluster \
+         in the controller quorum configuration"
     )]
     TwoClusters { first: i32, second: i32 },
     #[error("another running node has the id {0} too")]
@@ -91,17 +92,18 @@ impl Newcomer {
         if others.clone().any(|greeting| greeting.from.node_id == self.me.node_id) {
             return Err(FormationError::Twin(self.me.node_id));
         }
-        let mut members = others
-            .filter_map(|greeting| Some((greeting.from.node_id, greeting.member_of.as_ref()?)));
-        if let Some(first) = members.next() {
-            self.check(first)?;
-            for other in members {
-                self.check(other)?;
-                if !know_each_other(first.1, other.1) {
-                    return Err(FormationError::TwoClusters { first: first.0, second: other.0 });
+        let mut members =
+            others.filter_map(|greeting| Some((greeting, greeting.member_of.as_ref()?)));
+        if let Some((first, cluster)) = members.next() {
+            self.check(first.from.node_id, cluster)?;
+            for (other, theirs) in members {
+                self.check(other.from.node_id, theirs)?;
+                if other.is_from_other_cluster_than(first) {
+                    let (first, second) = (first.from.node_id, other.from.node_id);
+                    return Err(FormationError::TwoClusters { first, second });
                 }
             }
-            return Ok(Formation::Join(first.1.clone()));
+            return Ok(Formation::Join(cluster.clone()));
         }
         let formation = self.found(greetings);
         let with_logs = greetings.values().find(|greeting| greeting.has_logs).map(|one| one.from);
@@ -143,7 +145,7 @@ impl Newcomer {
         self.cluster_id.clone().or_else(joined).unwrap_or_else(|| self.new_cluster_id.clone())
     }
 
-    fn check(&self, (node_id, theirs): (i32, &Membership)) -> Result<(), FormationError> {
+    fn check(&self, node_id: i32, theirs: &Membership) -> Result<(), FormationError> {
         match &self.cluster_id {
             Some(ours) if *ours != theirs.cluster_id => Err(FormationError::ClusterId {
                 node_id,
@@ -155,11 +157,18 @@ impl Newcomer {
     }
 }
 
-/// Whether two views can be of one cluster. Voters change one majority at a time, so even an old view
-/// shares somebody with a newer one; nodes that were started one by one, with an id out of the same
-/// example, do not.
-pub fn know_each_other(a: &Membership, b: &Membership) -> bool {
-    a.cluster_id == b.cluster_id && a.voters.iter().any(|voter| b.voters.contains(voter))
+impl Greeting {
+    /// Returns true if both nodes have metadata, and that metadata belongs to two different clusters.
+    ///
+    /// The cluster ID alone does not decide this, because users copy it from examples. Nodes of one cluster have a
+    /// voter in common. Each node counts as part of its own cluster, because a starting node reports the voters of
+    /// its last snapshot, and all of them may have been replaced since.
+    pub fn is_from_other_cluster_than(&self, other: &Self) -> bool {
+        let (Some(ours), Some(theirs)) = (&self.member_of, &other.member_of) else { return false };
+        let is_theirs = |voter: &Voter| *voter == other.from || theirs.voters.contains(voter);
+        ours.cluster_id != theirs.cluster_id
+            || !ours.voters.iter().chain([&self.from]).any(is_theirs)
+    }
 }
 
 /// What the metadata of a node say, before it is started: what it answers to greetings until then.

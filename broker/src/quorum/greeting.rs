@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use bytes::Bytes;
-use controller::formation::{Greeting, Membership, know_each_other};
+use controller::formation::{Greeting, Membership};
 use controller::image::voters::Voter;
 use protocol_codec::messages::quorum_hello::{
     QuorumController, QuorumGreeting, QuorumVoter, Request, Response,
@@ -122,15 +122,15 @@ pub fn learn_addresses(greeting: &QuorumGreeting, identity: &Identity) {
 /// Says so if a node is of another cluster that has the same id: both were started by themselves, with an
 /// id out of the same example.
 fn say_if_strange(greeting: &Greeting, identity: &Identity) {
-    if let (Some(theirs), Some(ours)) = (&greeting.member_of, identity.greeting().member_of)
-        && !know_each_other(theirs, &ours)
+    if let Some(theirs) = &greeting.member_of
+        && greeting.is_from_other_cluster_than(&identity.greeting())
     {
         tracing::error!(
             "Node {} has this cluster's ID, {}, but reports none of the same voters. The report can \
              be outdated after disks were replaced. Compare `barnabas cluster status` on both \
              nodes before you change or delete anything: different quorums mean two clusters",
             greeting.from.node_id,
-            ours.cluster_id
+            theirs.cluster_id
         );
     }
 }

@@ -165,6 +165,23 @@ fn a_node_that_answers_for_another_does_not_stand_for_it() {
 }
 
 #[test]
+fn a_node_whose_snapshot_lists_only_replaced_voters_is_not_another_cluster() {
+    let mut machines = Machines::new();
+    let membership = |machines: &Machines| Membership {
+        cluster_id: "one".into(),
+        voters: machines.by_id.values().map(|greeting| greeting.from).collect(),
+    };
+    let snapshot = membership(&machines);
+    (1..=3).for_each(|node_id| machines.wipe(node_id));
+    let current = membership(&machines);
+    machines.by_id.get_mut(&1).unwrap().member_of = Some(current.clone());
+    machines.by_id.get_mut(&2).unwrap().member_of = Some(snapshot);
+    machines.wipe(3);
+    machines.up = vec![1, 2, 3];
+    assert_eq!(machines.decide(3), Ok(Formation::Join(current)));
+}
+
+#[test]
 fn what_does_not_belong_together_is_said() {
     let mut machines = Machines::new();
     for node_id in [1, 2] {
