@@ -262,6 +262,9 @@ fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
             Ok(committed) => break committed,
             Err(error) => assert!(Instant::now() < deadline, "no committed offsets: {error}"),
         }
+        // librdkafka does not rebootstrap while it holds prefetched records from a broker that has left the metadata
+        // (docs/OPERATIONS.md, "A node is down"). The assignment below makes it fetch the discarded records again.
+        while consumer.poll(TURN).is_some() && Instant::now() < deadline {}
     };
     let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());
     for element in committed.elements() {
