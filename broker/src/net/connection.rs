@@ -41,6 +41,10 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// A connection that has sent many requests at once starts so many before others have their turn.
 const REQUESTS_A_TURN: usize = 64;
 
+/// The time between an isolated broker's last response and the end of the connection. If librdkafka loses its last
+/// connection while it still processes a Metadata response, it cancels that rebootstrap and never starts another.
+const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
+
 /// When answers of others need the memory, a client may leave its own unread for this time. One that has closed
 /// its sending side is given an answer that takes no longer.
 const STALLED_TIME: Duration = Duration::from_secs(30);
@@ -127,6 +131,9 @@ pub async fn serve(
     if let End::Foreign(Foreign::Http) = end {
         connection.output.push(Bytes::from_static(foreign::HTTP_ANSWER));
         let _ = connection.output.try_write(&mut connection.transport);
+    }
+    if matches!(end, End::Request(Fault::Refused(_))) && broker.connectivity().is_isolated() {
+        tokio::time::sleep(REDIRECT_CLOSE_DELAY).await;
     }
     connection.transport.say_goodbye();
 }
