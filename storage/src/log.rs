@@ -385,9 +385,10 @@ impl Log {
         self.remove_deleted_files(now_ms);
     }
 
-    /// Forgets producers whose last record is `expiration_ms` old, by its timestamp.
+    /// Removes idle producers whose last record is `expiration_ms` old, by its timestamp. A producer is idle if all
+    /// its records were committed at the previous call.
     pub fn remove_expired_producers(&self, now_ms: i64, expiration_ms: i64) {
-        self.lock_writer().producers.remove_expired(now_ms, expiration_ms);
+        self.lock_writer().producers.remove_expired(now_ms, expiration_ms, self.high_watermark());
     }
 
     /// Takes no more appends; reads go on.

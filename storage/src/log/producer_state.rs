@@ -173,6 +173,8 @@ pub struct ProducerStateManager {
     ongoing: BTreeMap<i64, i64>,
     /// Ended ones whose marker readers do not see yet: first offset and the marker's.
     unreplicated: BTreeMap<i64, i64>,
+    /// The high watermark at the last call of [`Self::remove_expired`].
+    idle_below: i64,
 }
 
 impl ProducerStateManager {
@@ -196,7 +198,7 @@ impl ProducerStateManager {
             entry.current_txn_first_offset().map(|first| (first, entry.producer_id()))
         };
         let ongoing = producers.values().filter_map(open).collect();
-        Self { producers, ongoing, unreplicated: BTreeMap::new() }
+        Self { producers, ongoing, ..Self::default() }
     }
 
     /// Whether `batch` may be appended, as Kafka 4.4's leader decides it: a batch that is among the
@@ -361,10 +363,16 @@ impl ProducerStateManager {
         [first(&self.ongoing), first(&self.unreplicated)].into_iter().flatten().min()
     }
 
-    /// Forgets producers without an open transaction whose last batch is at least
-    /// `producer_id_expiration_ms` old.
-    pub fn remove_expired(&mut self, now_ms: i64, producer_id_expiration_ms: i64) {
-        self.producers.retain(|_, entry| !entry.is_expired(now_ms, producer_id_expiration_ms));
+    /// Removes producers without an open transaction whose last batch is at least `expiration_ms` old and was
+    /// already committed at the previous call.
+    ///
+    /// Timestamps alone would expire an active producer if the broker's clock jumps or the records carry old
+    /// timestamps. Its next retry would then be appended as a duplicate.
+    pub fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64, high_watermark: i64) {
+        let idle_below = std::mem::replace(&mut self.idle_below, high_watermark);
+        self.producers.retain(|_, entry| {
+            entry.last_data_offset() >= idle_below || !entry.is_expired(now_ms, expiration_ms)
+        });
     }
 
     /// Forgets everybody: the log was truncated fully.

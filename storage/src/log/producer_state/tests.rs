@@ -268,14 +268,14 @@ fn producers_expire_unless_their_transaction_is_open() {
     let mut state = with_sequences(0, 0, 0);
     let open = ProducerBatch { producer_id: 8, is_transactional: true, ..batch(0, 0, 1) };
     state.update(&open, 1);
-    state.remove_expired(1_999, 1_000);
+    state.remove_expired(1_999, 1_000, 3);
     assert_eq!(state.len(), 2);
-    state.remove_expired(2_000, 1_000);
+    state.remove_expired(2_000, 1_000, 3);
     assert_eq!(state.len(), 1);
     assert!(state.entry(8).is_some());
     // A timestamp at either end of the range does not overflow.
     state.update(&ProducerBatch { max_timestamp: i64::MIN, ..batch(0, 0, 1) }, 2);
-    state.remove_expired(i64::MAX, 1_000);
+    state.remove_expired(i64::MAX, 1_000, 3);
     assert!(state.entry(PID).is_none());
 }
 

@@ -72,7 +72,24 @@ fn producers_of_old_records_are_known_until_the_check_is_due() {
     manager.tick(TODAY + 599_999);
     assert!(log.append_as_leader(&old, 0, RequiredAcks::Leader, TODAY).unwrap().duplicate);
     manager.tick(TODAY + 600_000);
+    assert_eq!(log.active_producers().len(), 1, "the producer has written since the last check");
+    manager.tick(TODAY + 1_200_000);
     assert!(log.active_producers().is_empty());
+}
+
+#[test]
+fn a_clock_jump_does_not_expire_an_active_producer() {
+    const DAY_MS: i64 = 86_400_000;
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    manager.tick(DAY_MS);
+    let mut builder = BatchBuilder::new().producer(5, 0, 0);
+    builder.append(DAY_MS, None, Some(b"value"), &[]).unwrap();
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_as_leader(&batch, 0, RequiredAcks::Leader, DAY_MS).unwrap();
+    manager.tick(2 * DAY_MS);
+    assert!(log.append_as_leader(&batch, 0, RequiredAcks::Leader, 2 * DAY_MS).unwrap().duplicate);
 }
 
 #[test]
