@@ -28,6 +28,7 @@
 //! | [`run`] | one node from start to stop |
 //! | [`security`], [`quota`] | who may do what, and what it costs: asked by the wrapper |
 //! | [`telemetry`] | metrics that clients push |
+//! | `java_text` | trimming with Java's semantics, for principal names and config values |
 //! | [`pattern`] | expressions that ids are to match, as Kafka reads them |
 //! | [`broker`], [`context`] | what every handler is given |
 //!
@@ -61,6 +62,7 @@ pub mod handlers;
 pub mod http;
 pub mod import;
 mod internal_topics;
+mod java_text;
 pub mod links;
 pub mod logging;
 pub mod metrics;

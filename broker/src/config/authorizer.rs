@@ -6,6 +6,7 @@ use super::error::ConfigError;
 use super::listeners::Listeners;
 use super::settings::Layers;
 use super::value::split_list;
+use crate::java_text;
 use crate::security::Principal;
 
 const AUTHORIZER: &str = "authorizer.class.name";
@@ -37,7 +38,7 @@ pub(super) fn build(
 ) -> Result<Option<Exceptions>, ConfigError> {
     check_early_listeners(layers, listeners)?;
     let given = layers.given(AUTHORIZER);
-    let class = given.map_or("", |setting| setting.value.trim());
+    let class = given.map_or("", |setting| java_text::trim(&setting.value));
     if class.is_empty() {
         for key in [SUPER_USERS, EVERYONE] {
             if let Some(setting) = layers.given(key) {
@@ -60,7 +61,7 @@ pub(super) fn build(
             format!("Java classes cannot run here; the authorizer that is there is {CLASS_NAME}");
         return Err(ConfigError::refused(AUTHORIZER, given, why));
     }
-    let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
+    let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
     let everyone = layers.given(EVERYONE);
     Ok(Some(Exceptions {
         super_users: super_users(layers, warnings)?,
@@ -92,7 +93,7 @@ fn super_users(
 
 /// The principals that `super.users` lists, and what is none.
 pub fn listed_principals(text: &str) -> impl Iterator<Item = Result<Principal, &str>> {
-    let listed = text.split(';').map(str::trim).filter(|text| !text.is_empty());
+    let listed = text.split(';').map(java_text::trim).filter(|text| !text.is_empty());
     listed.map(|text| Principal::parse(text).ok_or(text))
 }
 
@@ -111,5 +112,31 @@ fn check_early_listeners(layers: &Layers, listeners: &Listeners) -> Result<(), C
             let why = format!("listener {name} is not in listeners or controller.listener.names");
             Err(ConfigError::refused(EARLY, Some(setting), why))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{BrokerConfig, Sources};
+
+    #[test]
+    fn unicode_spaces_in_authorizer_settings_are_not_trimmed() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("server.properties");
+        std::fs::write(&file, "super.users= User:bob\\u2003 ;User:admin\\u00a0\n").unwrap();
+        let load = |class: &str| {
+            let overrides = vec![format!("{AUTHORIZER}={class}"), format!("{EVERYONE}=true\u{a0}")];
+            BrokerConfig::load(&Sources {
+                file: Some(file.clone()),
+                overrides,
+                ..Sources::default()
+            })
+        };
+        let super_users = ["bob\u{2003}", "admin\u{a0}"].map(Principal::user).into();
+        let expected = Exceptions { super_users, everyone_if_no_acl_found: false };
+        assert_eq!(load(CLASS_NAME).unwrap().config.authorizer, Some(expected));
+        let error = load("\u{a0}").unwrap_err().to_string();
+        assert!(error.contains(AUTHORIZER), "{error}");
     }
 }

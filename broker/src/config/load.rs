@@ -11,6 +11,7 @@ use super::properties;
 use super::providers;
 use super::secrets;
 use super::settings::{Origin, Setting, Settings};
+use crate::java_text;
 
 /// Where the configuration comes from.
 #[derive(Debug, Clone, Default)]
@@ -168,7 +169,8 @@ impl Merged {
                 ));
             }
             let origin = Origin::File { path: name.clone(), line: property.line };
-            let setting = Setting { value: property.value.trim_end().to_owned(), origin };
+            let setting =
+                Setting { value: java_text::trim_end(&property.value).to_owned(), origin };
             let earlier = self.settings.insert(property.key.clone(), setting);
             if let Some(Setting { origin: Origin::File { line, .. }, .. }) = earlier {
                 let (key, last) = (property.key, property.line);
@@ -184,7 +186,8 @@ impl Merged {
             .split_once('=')
             .filter(|(key, _)| !key.trim().is_empty())
             .ok_or_else(|| ConfigError::Override { given: given.to_owned() })?;
-        let setting = Setting { value: value.trim().to_owned(), origin: Origin::Override };
+        let setting =
+            Setting { value: java_text::trim(value).to_owned(), origin: Origin::Override };
         self.settings.insert(key.trim().to_owned(), setting);
         Ok(())
     }

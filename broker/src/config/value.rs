@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::fmt;
 
 use super::table::{ConfigKey, Kind, Valid};
+use crate::java_text;
 use crate::security::audit;
 
 /// A parsed value of a key's type.
@@ -82,7 +83,7 @@ impl Refusal {
 }
 
 fn parse_type(kind: Kind, text: &str) -> Result<Value, Refusal> {
-    let trimmed = text.trim();
+    let trimmed = java_text::trim(text);
     let whole = |least: i64, most: i64| {
         let number = trimmed.parse::<i64>().ok().filter(|n| (least..=most).contains(n));
         let reason = || Refusal::Whole(format!("Not a number of type {}", kind.name()));
@@ -115,10 +116,10 @@ fn parse_type(kind: Kind, text: &str) -> Result<Value, Refusal> {
 
 /// Splits a comma-separated value; an empty one has no elements.
 pub fn split_list(text: &str) -> Vec<String> {
-    if text.trim().is_empty() {
+    if java_text::trim(text).is_empty() {
         return Vec::new();
     }
-    text.split(',').map(|element| element.trim().to_owned()).collect()
+    text.split(',').map(|element| java_text::trim(element).to_owned()).collect()
 }
 
 /// Whether a comma-separated value has an element more than once.

@@ -13,6 +13,7 @@ use crate::cli::failure::Failure;
 use crate::cli::session::ReachArgs;
 use crate::client::cluster::{Cluster, ClusterError, To};
 use crate::config::listed_principals;
+use crate::java_text;
 
 const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
@@ -42,7 +43,7 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
     let settings = settings(cluster).await?;
     // What is not set is not named; what is set may be hidden.
     let value = |key: &str| settings.get(key).map_or(Some(""), Option::as_deref);
-    let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
+    let is_true = |text: &str| java_text::trim(text).eq_ignore_ascii_case("true");
     Ok(Known::Acls {
         acls,
         super_users: value(KEYS[0]).map(|users| listed_principals(users).flatten().collect()),

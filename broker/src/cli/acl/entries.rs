@@ -11,6 +11,7 @@ use controller::acl::{
 };
 
 use crate::admin::acls;
+use crate::java_text;
 use crate::security::CLUSTER_NAME;
 
 /// Resources.
@@ -87,7 +88,7 @@ impl Resources {
     fn named(&self) -> Vec<Resource> {
         let of = |kind: &str, names: &[String]| {
             let kind = code(RESOURCE_TYPES, kind).unwrap_or_default();
-            names.iter().map(|name| (kind, Arc::from(name.trim()))).collect::<Vec<_>>()
+            names.iter().map(|name| (kind, Arc::from(java_text::trim(name)))).collect::<Vec<_>>()
         };
         let mut all = of("TOPIC", &self.topic);
         all.extend(of("GROUP", &self.group));
@@ -136,8 +137,8 @@ impl Entries {
                         resource_type,
                         resource_name: resource_name.clone(),
                         pattern_type,
-                        principal: principal.trim().into(),
-                        host: host.trim().into(),
+                        principal: java_text::trim(principal).into(),
+                        host: java_text::trim(host).into(),
                         operation,
                         permission_type,
                     });

@@ -6,6 +6,7 @@ use super::configs::EntityType;
 use crate::admin::configs::Change;
 use crate::cli::access::Access;
 use crate::cli::failure::Failure;
+use crate::java_text;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {
@@ -50,7 +51,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
     });
     let pair = |part: &str| match part.split_once('=') {
         Some((key, value)) => {
-            Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
+            Ok((key.trim().to_owned(), java_text::trim(&value.replace(['[', ']'], "")).to_owned()))
         }
         // It may be half a password.
         None => Err("--add-config is written KEY=VALUE,KEY=[VALUE,VALUE]".to_owned()),

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::jws::Object;
 use crate::config::ClaimRules;
+use crate::java_text;
 
 /// Whom a token names, and until when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub enum ClaimError {
     Issuer { found: String, expected: String },
     #[error("its claim {0:?} names a scope twice, or an empty one")]
     Scope(String),
+    #[error("its claim {0:?} starts or ends with a space or a control character")]
+    PaddedSubject(String),
 }
 
 impl ClaimRules {
@@ -62,10 +65,14 @@ impl ClaimRules {
         self.check_issuer(claims)?;
         self.check_scope(claims)?;
         let name = claims.get(&self.sub_claim_name).and_then(Value::as_str).unwrap_or_default();
-        if name.trim().is_empty() {
+        if name.is_empty() {
             return Err(ClaimError::Missing(self.sub_claim_name.clone()));
         }
-        Ok(Bearer { name: name.trim().to_owned(), expires_ms: expires.saturating_mul(1000) })
+        // Kafka trims the subject, which lets the identity provider's user "admin " act as "admin".
+        if java_text::trim(name) != name {
+            return Err(ClaimError::PaddedSubject(self.sub_claim_name.clone()));
+        }
+        Ok(Bearer { name: name.to_owned(), expires_ms: expires.saturating_mul(1000) })
     }
 
     fn check_audience(&self, claims: &Object) -> Result<(), ClaimError> {
@@ -106,7 +113,7 @@ impl ClaimRules {
         };
         let mut seen = BTreeSet::new();
         let is_new = |scope: &Value| {
-            let scope = scope.as_str().unwrap_or_default().trim();
+            let scope = java_text::trim(scope.as_str().unwrap_or_default());
             !scope.is_empty() && seen.insert(scope.to_owned())
         };
         if scopes.iter().all(is_new) { Ok(()) } else { Err(ClaimError::Scope(name.clone())) }

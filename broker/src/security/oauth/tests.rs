@@ -157,7 +157,6 @@ fn claims_are_judged_by_kafkas_rules() {
         vec![("scope", json!("read write"))],
         vec![("scope", json!(["read", "write"]))],
         vec![("scope", json!(7))],
-        vec![("sub", json!(" alice "))],
     ] {
         assert_eq!(check(&accepted), Ok("alice".to_owned()), "{accepted:?}");
     }
@@ -173,6 +172,8 @@ fn claims_are_judged_by_kafkas_rules() {
         (("aud", json!([])), "not for"),
         (("iss", json!("https://idp/")), "issued by \"https://idp/\""),
         (("sub", json!("")), "no claim \"sub\""),
+        (("sub", json!(" alice")), "starts or ends with a space"),
+        (("sub", json!("alice\u{0}")), "starts or ends with a space"),
         (("sub", json!(7)), "no claim \"sub\""),
         (("scope", json!(["a", "a"])), "names a scope twice"),
         (("scope", json!("")), "or an empty one"),

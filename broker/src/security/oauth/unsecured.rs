@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::claims::Bearer;
 use super::jws::{Jws, Object};
+use crate::java_text;
 
 /// What the options of the login module say.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +39,7 @@ impl UnsecuredRules {
     /// What is wrong with an option.
     pub fn new<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
         const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
-        let given = |name| option(name).map(str::trim).filter(|value| !value.is_empty());
+        let given = |name| option(name).map(java_text::trim).filter(|value| !value.is_empty());
         let clock_skew_ms = match given(SKEW).map(str::parse::<i32>) {
             None => 0,
             Some(Ok(skew)) if skew >= 0 => skew.into(),
@@ -52,7 +53,7 @@ impl UnsecuredRules {
             scope_claim_name: given("unsecuredValidatorScopeClaimName")
                 .unwrap_or("scope")
                 .to_owned(),
-            required_scope: required.split_whitespace().map(str::to_owned).collect(),
+            required_scope: required.split_ascii_whitespace().map(str::to_owned).collect(),
             clock_skew_ms,
         })
     }
@@ -80,7 +81,9 @@ impl UnsecuredRules {
             return Err(refuse("it expires before it was issued"));
         }
         let name = jws.claims.get(&self.principal_claim_name).and_then(Value::as_str);
-        let name = name.filter(|name| !name.trim().is_empty()).ok_or(refuse("it names nobody"))?;
+        let name = name
+            .filter(|name| !java_text::trim(name).is_empty())
+            .ok_or(refuse("it names nobody"))?;
         let scope = self.scope(&jws.claims);
         if self.required_scope.iter().any(|wanted| !scope.contains(wanted.as_str())) {
             let missing_scope = Some(format!("[{}]", self.required_scope.join(", ")));
@@ -95,7 +98,7 @@ impl UnsecuredRules {
             Some(scope) => std::slice::from_ref(scope),
             None => &[],
         };
-        scopes.iter().filter_map(Value::as_str).map(str::trim).collect()
+        scopes.iter().filter_map(Value::as_str).map(java_text::trim).collect()
     }
 }
 

@@ -8,7 +8,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{metadata, sasl_authenticate, sasl_handshake};
+use protocol_codec::messages::{
+    describe_user_scram_credentials, metadata, sasl_authenticate, sasl_handshake,
+};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -16,7 +18,7 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
-use tests::secured::Secured;
+use tests::secured::{AUTHORIZER, Secured};
 use tests::tool;
 
 use crate::page::answer;
@@ -186,6 +188,34 @@ fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
     wait_until("the connection ends with the token", || {
         client.try_call(1, &metadata::Request::default()).is_none().then_some(())
     });
+    broker.stop();
+}
+
+#[test]
+fn a_subject_with_extra_white_space_is_not_the_super_user() {
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let provider = Provider::start(&secured);
+    let node = node(&secured, &provider)
+        .with("authorizer.class.name", AUTHORIZER)
+        .with("super.users", "User:admin");
+    let broker = node.start();
+    let bootstrap = broker.bootstrap();
+    wait_until("the broker has the provider's keys", || {
+        gets_in(&bootstrap, &provider.token("admin", 600)).then_some(())
+    });
+    let describe_users = |subject: &str| {
+        let mut client = Client::connect(&bootstrap);
+        assert!(show(&mut client, &provider.token(subject, 600)).auth_bytes.is_empty());
+        client.call(0, &describe_user_scram_credentials::Request::default()).error_code
+    };
+    assert_eq!(describe_users("admin"), 0);
+    for subject in ["admin\u{a0}", "\u{2003}admin", "admin\u{85}"] {
+        let denied = ErrorCode::ClusterAuthorizationFailed.code();
+        assert_eq!(describe_users(subject), denied, "{subject:?}");
+    }
+    for subject in ["admin ", r"\tadmin", r"admin\u0000"] {
+        assert!(!gets_in(&bootstrap, &provider.token(subject, 600)), "{subject:?}");
+    }
     broker.stop();
 }
 
