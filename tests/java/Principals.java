@@ -52,7 +52,11 @@ public final class Principals {
         name(of(C, "US"), of(O, "org"), of(OU, "Admin"), of(CN, "Adm")),
         name(of(O, "Org"), of(OU, "ServiceUsers"), of(CN, "Duke")),
         name(of(CN, "one")), name(of(CN, "one"), of(CN, "two")),
-        name(of(O, "\u0130stanbul"), of(CN, "STRASSE \u00df")));
+        name(of(O, "\u0130stanbul"), of(CN, "STRASSE \u00df")),
+        name(of(CN, "\u212aafka")), name(of(CN, "\u017fuper")), name(of(CN, "Kafka")), name(of(CN, "admin\u00a0")),
+        name(of(CN, "a<b>")), name(of(CN, "a b")), name(of(CN, "a1b")), name(of(CN, "\u00e9\u0663")),
+        name(of(CN, "a.b-c_d")), name(of(CN, "a\u2028b")), name(of(CN, "ha:pl")),
+        name(of(CN, 0x8c, "admin")));
 
     private static final List<String> RULES = List.of(
         "DEFAULT",
@@ -76,7 +80,19 @@ public final class Principals {
         "RULE:CN=(\\S++)/$1/L",
         "RULE:^CN=(.*)$/$/,DEFAULT",
         "RULE:^CN=(.*)$/$4@$5/",
-        "RULE:^CN=(.*)$//");
+        "RULE:^CN=(.*)$//",
+        "RULE:(?i)^cn=([a-z]+)$/$1/L",
+        "RULE:(?i)cn=(kafka|super|\\w+b)/$1/U",
+        "RULE:(?i:cn)=((?i)k)(afka|AFKA)/$1$2/",
+        "RULE:(?i)cn=([^a-j&&[^x]]\\p{Upper}+)(?-i)a/$1/",
+        "RULE:CN=(a)\\h(b)/$1$2/,RULE:CN=(a)\\v(b)/$2$1/,RULE:CN=(\\H\\V)/$1/",
+        "RULE:CN=a\\\\\\<(b)\\\\\\>/$1/",
+        "RULE:CN=(\\P{Alpha}+)/$1/,RULE:CN=(\\p{XDigit}+)/$1/U",
+        "RULE:CN=([\\p{L}\\p{Nd}]+)/$1/",
+        "RULE:CN=([[:alpha:]]+)/$1/",
+        "RULE:CN=([a-d.\\-_]+)/$1/,RULE:CN=([]a[1].b~~-]{2,3})/$1/U",
+        "RULE:CN=(?s:(a).)b/$1/,RULE:CN=(.+)/other/",
+        "RULE:CN=\\x61\\u0031(?<last>\\x{62})\\k<last>?\\z/${last}/");
 
     private static byte[] der(int tag, byte[]... parts) {
         var content = new ByteArrayOutputStream();

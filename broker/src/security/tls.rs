@@ -120,6 +120,9 @@ impl ServerTls {
     pub fn principal(&self, shown: &[CertificateDer<'_>]) -> Result<Principal, NoPrincipal> {
         let Some(own) = shown.first() else { return Ok(Principal::anonymous()) };
         let (_, own) = X509Certificate::from_der(own).map_err(|_| NoPrincipal::Unreadable)?;
+        if !name::is_well_formed(own.subject()) {
+            return Err(NoPrincipal::Unreadable);
+        }
         let name = self.0.load().rules.apply(&name::rfc2253(own.subject()))?;
         Ok(Principal::user(&name))
     }

@@ -10,6 +10,7 @@ mod matrix;
 mod metrics;
 mod oauth;
 mod page;
+mod principals;
 mod quotas;
 mod sasl;
 mod secrets;

@@ -5,7 +5,10 @@
 
 use fancy_regex::{Captures, Regex, RegexBuilder};
 
+use self::translate::{Unsupported, translate};
+
 mod java;
+mod translate;
 
 /// How often an expression may change its mind over one name. Names come from clients.
 const BACKTRACKS_MAX: usize = 100_000;
@@ -48,6 +51,8 @@ pub enum RuleError {
     Syntax(String),
     #[error("the expression of RULE:{0}: {1}")]
     Expression(String, Box<fancy_regex::Error>),
+    #[error("the expression of RULE:{0}: {1}")]
+    Unsupported(String, Unsupported),
 }
 
 /// Why a certificate's name gives no principal.
@@ -104,7 +109,8 @@ impl MappingRules {
 
 impl Rewrite {
     fn new(expression: &str, replacement: &str, letters: &str) -> Result<Self, RuleError> {
-        let translated = java::expression(expression);
+        let translated = translate(expression)
+            .map_err(|error| RuleError::Unsupported(expression.to_owned(), error))?;
         let compile = |pattern: &str| {
             let built = RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build();
             built.map_err(|error| RuleError::Expression(expression.to_owned(), error.into()))
@@ -164,7 +170,7 @@ impl Rewrite {
 mod tests {
     use x509_parser::prelude::{FromDer as _, X509Name};
 
-    use super::super::name::rfc2253;
+    use super::super::name::{is_well_formed, rfc2253};
     use super::*;
 
     /// What Java and Kafka say; `tests/java/Principals.java` writes it.
@@ -183,6 +189,7 @@ mod tests {
                     let der: Vec<u8> =
                         der.map(|hex| u8::from_str_radix(hex, 16).unwrap()).collect();
                     let (_, name) = X509Name::from_der(&der).unwrap();
+                    assert!(is_well_formed(&name), "{java}");
                     names.push(rfc2253(&name));
                     assert_eq!(line_of(names.last().unwrap()), *java);
                 }
@@ -237,6 +244,24 @@ mod tests {
         }
         let error = MappingRules::parse("RULE:(a/b/").unwrap_err().to_string();
         assert!(error.starts_with("the expression of RULE:(a: "), "{error}");
+    }
+
+    #[test]
+    fn constructs_that_cannot_be_translated_are_rejected() {
+        for (expression, construct) in [
+            (r"(?U)CN=(\w+)", "the flag (?U)"),
+            ("(?iu)cn=(.*)", "the flag (?u)"),
+            (r"CN=\0101", r"the escape \0"),
+            (r"(?i)CN=(.)\1", "a back reference with (?i)"),
+            (r"(?i)CN=(\p{Lu})", r"\p{Lu} with (?i)"),
+            ("CN=[a", "an incomplete expression"),
+        ] {
+            let error = MappingRules::parse(&format!("RULE:{expression}/$1/")).unwrap_err();
+            assert!(
+                error.to_string().contains(&format!("{construct} is not supported")),
+                "{error}"
+            );
+        }
     }
 
     #[test]

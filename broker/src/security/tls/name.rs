@@ -7,8 +7,8 @@
 
 use std::fmt::Write as _;
 
-use x509_parser::asn1_rs::{Any, Oid, oid};
-use x509_parser::x509::{AttributeTypeAndValue, X509Name};
+use x509_parser::asn1_rs::{Any, FromDer as _, Oid, oid};
+use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
 /// Attributes that RFC 2253 has a word for. All others are written by number.
 static WORDS: [(Oid<'static>, &str); 9] = [
@@ -24,7 +24,7 @@ static WORDS: [(Oid<'static>, &str); 9] = [
 ];
 
 /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString.
-const TEXTS: [u32; 6] = [12, 19, 20, 22, 27, 30];
+const TEXTS: [u8; 6] = [12, 19, 20, 22, 27, 30];
 
 /// What has a meaning in the text of a name.
 const ESCAPED: &str = ",=+<>#;\"\\";
@@ -38,11 +38,42 @@ pub(super) fn rfc2253(name: &X509Name<'_>) -> String {
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
+/// Returns whether [`rfc2253`] represents every byte of the name.
+///
+/// The parser silently stops at the first malformed component and ignores extra fields in an attribute. A longer
+/// name could therefore pass for one of its prefixes.
+pub(super) fn is_well_formed(name: &X509Name<'_>) -> bool {
+    let is_pair = |attribute: &Any<'_>| children(attribute).is_some_and(|fields| fields.len() == 2);
+    let is_complete = |(encoded, parsed): (&Any<'_>, &RelativeDistinguishedName<'_>)| {
+        children(encoded)
+            .is_some_and(|all| all.len() == parsed.iter().count() && all.iter().all(is_pair))
+    };
+    // If the parser stopped early, the raw bytes are shorter than their header states.
+    let Ok((_, sequence)) = Any::from_der(name.as_raw()) else { return false };
+    children(&sequence).is_some_and(|parts| parts.iter().zip(name.iter_rdn()).all(is_complete))
+}
+
+/// Returns the elements of a SEQUENCE or SET, or `None` if one of them is malformed.
+fn children<'a>(parent: &Any<'a>) -> Option<Vec<Any<'a>>> {
+    let (mut rest, mut children) = (parent.data, Vec::new());
+    while !rest.is_empty() {
+        let (after, child) = Any::from_der(rest).ok()?;
+        children.push(child);
+        rest = after;
+    }
+    Some(children)
+}
+
+/// Returns the DER identifier of a value: its class, whether it is constructed, and its tag number.
+fn identifier<'a>(value: &'a Any<'_>) -> &'a [u8] {
+    value.header.raw_tag().unwrap_or_default()
+}
+
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let value = attribute.attr_value();
     let word = WORDS.iter().find(|(kind, _)| kind == attribute.attr_type()).map(|(_, word)| word);
     match word {
-        Some(word) if TEXTS.contains(&value.tag().0) => {
+        Some(word) if matches!(identifier(value), [tag] if TEXTS.contains(tag)) => {
             format!("{word}={}", escaped(&String::from_utf8_lossy(value.data)))
         }
         Some(word) => format!("{word}=#{}", hex(value)),
@@ -53,7 +84,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 /// The value as DER, in hexadecimal.
 fn hex(value: &Any<'_>) -> String {
     let length = value.data.len();
-    let mut bytes = vec![u8::try_from(value.tag().0).unwrap_or(u8::MAX)];
+    let mut bytes = identifier(value).to_vec();
     if length < 0x80 {
         bytes.extend(u8::try_from(length));
     } else {
@@ -84,4 +115,33 @@ fn escaped(text: &str) -> String {
         }
     }
     escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn der(tag: u8, content: &[&[u8]]) -> Vec<u8> {
+        let content = content.concat();
+        [&[tag, u8::try_from(content.len()).unwrap()][..], &content].concat()
+    }
+
+    #[test]
+    fn a_name_that_is_only_partly_parsed_is_not_well_formed() {
+        let (sequence, set) = (0x30, 0x31);
+        let (common_name, admin) = (der(6, &[&[0x55, 4, 3]]), der(12, &[b"admin"]));
+        let attribute = der(sequence, &[&common_name, &admin]);
+        let part = der(set, &[&attribute]);
+        assert!(is_well_formed(&X509Name::from_der(&der(sequence, &[&part, &part])).unwrap().1));
+        assert!(is_well_formed(&X509Name::from_der(&der(sequence, &[])).unwrap().1));
+        for malformed in [
+            der(sequence, &[&part, &der(set, &[]), &part]),
+            der(sequence, &[&der(set, &[&attribute, &admin, &attribute])]),
+            der(sequence, &[&der(set, &[&der(sequence, &[&common_name, &admin, &admin])])]),
+        ] {
+            let (_, name) = X509Name::from_der(&malformed).unwrap();
+            assert_eq!(rfc2253(&name), "CN=admin");
+            assert!(!is_well_formed(&name), "{malformed:02x?}");
+        }
+    }
 }

@@ -1,65 +1,6 @@
-//! Java's regular expressions and replacements, where they differ from this program's own.
+//! Java's syntax for replacements in regular expressions.
 
 use fancy_regex::{Captures, Regex};
-
-/// Writes an expression of `java.util.regex` so that it means the same here: its classes of letters are
-/// ASCII's, and `\Q...\E` quotes.
-pub(super) fn expression(java: &str) -> String {
-    /// What a dot stands for: no end of a line, of which Java knows five.
-    const DOT: &str = r"[^\n\r\u{85}\u{2028}\u{2029}]";
-    let mut out = String::with_capacity(java.len());
-    let mut rest = java;
-    let mut in_class = false;
-    while let Some(next) = rest.chars().next() {
-        let Some(escaped) = rest.strip_prefix('\\') else {
-            match next {
-                '.' if !in_class && !java.contains("(?s") => out.push_str(DOT),
-                _ => out.push(next),
-            }
-            in_class = next == '[' || in_class && next != ']';
-            rest = rest.get(next.len_utf8()..).unwrap_or_default();
-            continue;
-        };
-        if let Some(quoted) = escaped.strip_prefix('Q') {
-            let (text, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
-            out.push_str(&fancy_regex::escape(text));
-            rest = after;
-        } else if let Some((class, after)) = class(escaped) {
-            out.push_str(class);
-            rest = after;
-        } else {
-            let letter = escaped.chars().next();
-            out.push('\\');
-            out.extend(letter);
-            rest = escaped.get(letter.map_or(0, char::len_utf8)..).unwrap_or_default();
-        }
-    }
-    out
-}
-
-/// A class of letters behind a backslash, and what follows it.
-fn class(escaped: &str) -> Option<(&'static str, &str)> {
-    const CLASSES: [(&str, &str); 17] = [
-        ("d", "[0-9]"),
-        ("D", "[^0-9]"),
-        ("w", "[A-Za-z0-9_]"),
-        ("W", "[^A-Za-z0-9_]"),
-        ("s", r"[ \t\n\x0B\f\r]"),
-        ("S", r"[^ \t\n\x0B\f\r]"),
-        ("p{Lower}", "[a-z]"),
-        ("p{Upper}", "[A-Z]"),
-        ("p{ASCII}", r"[\x00-\x7F]"),
-        ("p{Alpha}", "[A-Za-z]"),
-        ("p{Digit}", "[0-9]"),
-        ("p{Alnum}", "[A-Za-z0-9]"),
-        ("p{Punct}", "[[:punct:]]"),
-        ("p{Graph}", "[[:graph:]]"),
-        ("p{Print}", "[[:print:]]"),
-        ("p{Blank}", r"[ \t]"),
-        ("p{Space}", r"[ \t\n\x0B\f\r]"),
-    ];
-    CLASSES.iter().find_map(|(name, here)| Some((*here, escaped.strip_prefix(name)?)))
-}
 
 /// Puts a backslash before a reference to a group that there is not, so that it stays as it is written.
 ///
