@@ -14,7 +14,7 @@ use super::sasl::{Credential, Login};
 use crate::config::{BrokerConfig, SaslConfig};
 use crate::security::Principal;
 
-const SALT_BYTES: usize = 16;
+pub(super) const SALT_BYTES: usize = 16;
 
 /// `delegation.token.secret.key`, the same on all nodes.
 pub struct TokenSecret(hmac::Key);

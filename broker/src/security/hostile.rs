@@ -96,7 +96,7 @@ impl ScramUsers for One {
         None
     }
 
-    fn decoy(&self, _: ScramMechanism, _: &str) -> ScramKeys {
+    fn decoy(&self, _: ScramMechanism, _: &str, _is_token: bool) -> ScramKeys {
         self.0.clone()
     }
 }

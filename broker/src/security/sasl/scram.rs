@@ -33,8 +33,10 @@ pub trait ScramUsers: fmt::Debug + Send + Sync {
     /// The keys of a delegation token, and its owner.
     fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)>;
 
-    /// Keys that nobody has, always the same for a name.
-    fn decoy(&self, mechanism: ScramMechanism, name: &str) -> ScramKeys;
+    /// Returns stable substitute keys for an unknown user or, with `is_token`, an unknown delegation token.
+    ///
+    /// The two must be unrelated. Otherwise equal salts would show that no user has this name.
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys;
 }
 
 /// The server's side.
@@ -86,7 +88,7 @@ impl ScramServer {
         } else {
             self.users.user(self.mechanism, &first.user)
         };
-        let decoy = self.users.decoy(self.mechanism, &first.user);
+        let decoy = self.users.decoy(self.mechanism, &first.user, first.is_token);
         let (keys, login) = match found {
             Some((keys, login)) => (keys, Some(login)),
             None => (decoy, None),

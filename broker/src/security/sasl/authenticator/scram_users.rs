@@ -77,9 +77,14 @@ impl ScramUsers for KnownUsers {
         Some((secret.scram_keys(id, mechanism), delegation_tokens::login(token)))
     }
 
-    fn decoy(&self, mechanism: ScramMechanism, name: &str) -> ScramKeys {
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys {
         let image = self.authenticator.image.load();
-        let Asked { salt, iterations } = self.authenticator.decoys.of(&image, mechanism, name);
+        let decoys = &self.authenticator.decoys;
+        let Asked { salt, iterations } = if is_token {
+            decoys.of_token(&image, name)
+        } else {
+            decoys.of(&image, mechanism, name)
+        };
         ScramKeys::from_salted_password(mechanism, &salt, salt.clone(), iterations.get())
     }
 }
@@ -104,27 +109,39 @@ impl Default for Decoys {
 }
 
 impl Decoys {
-    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> Asked {
+    fn key(&self, image: &MetadataImage) -> hmac::Key {
         // All nodes have to ask alike: else whoever compares two finds out who exists. The id of a directory is
         // random, known to all of them, and shown only to who may describe the cluster, who can ask for its users too.
         let shared = image.brokers.iter().find_map(|broker| broker.log_dirs.iter().min());
-        let key = shared.map_or_else(|| self.alone.clone(), |id| key(id.as_bytes()));
+        shared.map_or_else(|| self.alone.clone(), |id| key(id.as_bytes()))
+    }
+
+    /// Imitates a delegation token, which has the same salt for both mechanisms.
+    fn of_token(&self, image: &MetadataImage, id: &str) -> Asked {
+        let digest = hmac::sign(&self.key(image), format!("token {id}").as_bytes());
+        let salt = digest.as_ref().iter().copied().take(delegation_tokens::SALT_BYTES).collect();
+        Asked { salt, iterations: ITERATIONS }
+    }
+
+    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> Asked {
+        let key = self.key(image);
         let secret = |of: &str, shape: &ScramShape| {
             let ScramShape { iterations, salt_bytes } = shape;
             let look = format!("{iterations} {}", salt_bytes.unwrap_or(0));
-            hmac::sign(&key, format!("{} {look} {of} {name}", mechanism.name()).as_bytes())
+            hmac::sign(&key, format!("{look} {of} {name}").as_bytes())
         };
         // It looks like somebody's, or the look would tell who exists. Each name takes the shape that it likes best:
         // when another comes or goes few change, and those wholly, as if they had a new password.
+        // The choice ignores the mechanism, because a real user's two credentials usually have the same shape.
         let likes = |shape: &ScramShape| secret("likes", shape).as_ref().to_vec();
         let shapes = image.scram.shapes(mechanism.code()).take(SHAPES_MAX);
         let shape = shapes.max_by_key(likes).unwrap_or(USUAL);
+        let part = |part: usize| {
+            secret(&format!("salt {} {part}", mechanism.name()), &shape).as_ref().to_vec()
+        };
         let salt = match shape.salt_bytes {
-            None => salt::text_of(secret("salt", &shape).as_ref()).into_bytes(),
-            Some(bytes) => {
-                let part = |part: usize| secret(&format!("salt {part}"), &shape).as_ref().to_vec();
-                (0..).flat_map(part).take(bytes).collect()
-            }
+            None => salt::text_of(&part(0)).into_bytes(),
+            Some(bytes) => (0..).flat_map(part).take(bytes).collect(),
         };
         let iterations = u32::try_from(shape.iterations).ok().and_then(NonZeroU32::new);
         Asked { salt, iterations: iterations.unwrap_or(ITERATIONS).max(ITERATIONS) }

@@ -28,7 +28,7 @@ impl ScramUsers for One {
         None
     }
 
-    fn decoy(&self, mechanism: ScramMechanism, name: &str) -> ScramKeys {
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, _is_token: bool) -> ScramKeys {
         ScramKeys::from_password(mechanism, "", name.into(), ROUNDS)
     }
 }
