@@ -128,6 +128,12 @@ impl LoginModules {
         self.0.iter().flat_map(|module| module.options.keys()).map(String::as_str)
     }
 
+    /// Returns whether the value of an option contains `${...}`.
+    pub(super) fn has_placeholder(&self) -> bool {
+        let mut values = self.0.iter().flat_map(|module| module.options.values());
+        values.any(|value| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')))
+    }
+
     /// An option of the first module that has it.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.0.iter().find_map(|module| module.options.get(name)).map(String::as_str)

@@ -9,7 +9,7 @@ use storage::attempt;
 use super::error::ConfigError;
 use super::settings::{Layers, Origin, Setting, Settings, broker_key};
 use super::table::{ConfigKey, UpdateMode};
-use super::{BrokerConfig, value};
+use super::{BrokerConfig, providers, value};
 
 /// Called with the old and the new configuration after a change, on the thread that made it.
 pub type Subscriber = Box<dyn Fn(&BrokerConfig, &BrokerConfig) + Send + Sync>;
@@ -78,12 +78,22 @@ fn dynamic<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Settin
     };
     settings
         .into_iter()
-        .filter(|(name, text)| may_apply(name, text))
+        .filter(|(name, text)| is_literal(name, text) && may_apply(name, text))
         .map(|(name, text)| {
             let setting = Setting { value: text.to_owned(), origin: Origin::Dynamic };
             (name.to_owned(), setting)
         })
         .collect()
+}
+
+/// Returns whether a stored value has no provider reference, and logs an error otherwise. Metadata that was imported
+/// from Kafka can contain references.
+fn is_literal(name: &str, text: &str) -> bool {
+    let has_reference = providers::has_reference(text);
+    if has_reference {
+        tracing::error!("Ignoring the dynamic config {name}: {}", providers::NOT_DYNAMIC);
+    }
+    !has_reference
 }
 
 /// Whether a key can change without a restart here. Kafka opens and closes listeners at run time;
@@ -101,6 +111,8 @@ impl BrokerConfig {
         dynamic_default: Settings,
         dynamic_broker: Settings,
     ) -> Result<Self, ConfigError> {
+        providers::reject_references(&dynamic_default)?;
+        providers::reject_references(&dynamic_broker)?;
         let layers = Layers {
             dynamic_broker: Arc::new(dynamic_broker),
             dynamic_default: Arc::new(dynamic_default),
@@ -170,5 +182,14 @@ mod tests {
         assert_eq!(live.load().listeners.bound[0].name, "PLAINTEXT");
         assert!(live.apply([], [("log.retention.ms", "0")]).is_err());
         assert_eq!(live.load().log.retention_ms, 7 * 24 * 3_600_000);
+    }
+
+    #[test]
+    fn a_stored_provider_reference_is_not_used_as_the_value() {
+        let live = live(&[]);
+        let key = "listener.name.a.ssl.key.password";
+        live.apply([], [(key, "${file:/secrets:key}"), ("max.connections", "5")]).unwrap();
+        assert_eq!(live.load().layers.given(key), None);
+        assert_eq!(live.load().connections.max_connections, 5);
     }
 }

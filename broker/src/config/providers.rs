@@ -1,9 +1,11 @@
 //! `config.providers`: values that stand elsewhere, as `${env:NAME}`, `${file:PATH:KEY}` or `${dir:PATH:FILE}`.
 //!
-//! Only when `config.providers` names a provider is `${...}` anything but plain text, as in Kafka.
-//! Three of Kafka's providers are built in, with the parameters that restrict them. What cannot be
-//! looked up stops the start: in Kafka the reference itself becomes the value, and a password that
-//! everybody can guess.
+//! Three of Kafka's providers are built in, with the parameters that restrict them. Kafka keeps the text of a
+//! reference that it cannot resolve, which makes it a guessable password. Here a failed lookup prevents startup, and
+//! so does a reference to an unknown provider in a sensitive setting.
+//!
+//! Only static settings are resolved. Resolving dynamic ones would let a client read the broker's files and
+//! environment (CVE-2024-31141), so references in them are rejected.
 
 mod allowed;
 
@@ -13,7 +15,8 @@ use allowed::{Names, Paths};
 
 use super::error::ConfigError;
 use super::properties;
-use super::settings::Settings;
+use super::settings::{Settings, broker_key};
+use super::table::ConfigKey;
 use super::value::split_list;
 
 #[derive(Debug)]
@@ -30,16 +33,22 @@ pub(super) fn resolve(
     settings: &mut Settings,
     environment: &[(String, String)],
 ) -> Result<(), ConfigError> {
-    let Some(names) = settings.get("config.providers").map(|s| split_list(&s.value)) else {
-        return Ok(());
-    };
     let mut providers = BTreeMap::new();
-    for name in names {
-        let provider = provider(settings, &name)?;
-        providers.insert(name, provider);
+    if let Some(names) = settings.get("config.providers").map(|s| split_list(&s.value)) {
+        for name in names {
+            let provider = provider(settings, &name)?;
+            providers.insert(name, provider);
+        }
+        settings.retain(|key, _| !key.starts_with("config.providers."));
     }
-    settings.retain(|key, _| !key.starts_with("config.providers."));
     for (key, setting) in settings.iter_mut() {
+        let is_unknown = |name: &str| !providers.contains_key(name);
+        if is_sensitive(key) && referenced_providers(&setting.value).any(is_unknown) {
+            // The message omits the provider's name, which may be part of a password.
+            let why = "the value has a ${provider:...} reference to a provider that is not in \
+                       config.providers; add the provider or remove the reference";
+            return Err(ConfigError::refused(key, Some(setting), why));
+        }
         if let Some(value) = replace(&setting.value, &providers, environment)
             .map_err(|why| ConfigError::refused(key, Some(setting), why))?
         {
@@ -47,6 +56,33 @@ pub(super) fn resolve(
         }
     }
     Ok(())
+}
+
+/// Returns an error for the first dynamic setting that contains a reference.
+pub(super) fn reject_references(dynamic: &Settings) -> Result<(), ConfigError> {
+    match dynamic.iter().find(|(_, setting)| has_reference(&setting.value)) {
+        Some((key, setting)) => Err(ConfigError::refused(key, Some(setting), NOT_DYNAMIC)),
+        None => Ok(()),
+    }
+}
+
+/// The reason why a dynamic setting with a reference is not used.
+pub(super) const NOT_DYNAMIC: &str = "${provider:...} references are not resolved in dynamic \
+    configs; set the value itself, or move the setting to the static configuration";
+
+/// Returns whether `text` contains `${provider:key}` or `${provider:path:key}`.
+pub(super) fn has_reference(text: &str) -> bool {
+    referenced_providers(text).next().is_some()
+}
+
+fn referenced_providers(text: &str) -> impl Iterator<Item = &str> {
+    let closed = text.split_inclusive('}').filter_map(|part| part.strip_suffix('}'));
+    closed.filter_map(|part| Some(part.split_once("${")?.1.split_once(':')?.0))
+}
+
+fn is_sensitive(key: &str) -> bool {
+    // The table does not recognize the prefix of a listener whose name contains a dot.
+    broker_key(key).map_or(key.ends_with(".password"), ConfigKey::is_sensitive)
 }
 
 fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
@@ -167,6 +203,25 @@ mod tests {
         let mut plain = settings(&[("broker.rack", "${env:RACK}")]);
         resolve(&mut plain, &[]).unwrap();
         assert_eq!(plain["broker.rack"].value, "${env:RACK}");
+    }
+
+    #[test]
+    fn a_password_with_a_reference_to_an_unknown_provider_is_rejected() {
+        let environment = [("A".to_owned(), "${x:y}".to_owned())];
+        let password = |providers: &str, value: &str| {
+            let key = "listener.name.a.ssl.key.password";
+            let mut given = settings(&[("config.providers", providers), ENV, (key, value)]);
+            resolve(&mut given, &environment).map(|()| given[key].value.clone())
+        };
+        for (providers, value) in [("", "${env:A}"), ("env", "${env:A}${hush:/path:key}")] {
+            let error = password(providers, value).unwrap_err().to_string();
+            assert!(
+                error.contains("not in config.providers") && !error.contains("hush"),
+                "{error}"
+            );
+        }
+        assert_eq!(password("env", "${env:A}").unwrap(), "${x:y}");
+        assert_eq!(password("", "a:${b}:${c:").unwrap(), "a:${b}:${c:");
     }
 
     #[test]

@@ -234,9 +234,8 @@ pub(super) struct JaasFile(BTreeMap<String, LoginModules>);
 
 impl JaasFile {
     pub(super) fn read(layers: &Layers) -> Result<Self, ConfigError> {
-        const KEY: &str = "barnabas.jaas.file";
-        let Some(setting) = layers.given(KEY) else { return Ok(Self(BTreeMap::new())) };
-        let refuse = |why: String| ConfigError::refused(KEY, Some(setting), why);
+        let Some(setting) = layers.given(JAAS_FILE) else { return Ok(Self(BTreeMap::new())) };
+        let refuse = |why: String| ConfigError::refused(JAAS_FILE, Some(setting), why);
         let text = std::fs::read_to_string(&setting.value)
             .map_err(|error| refuse(format!("cannot be read: {error}")))?;
         LoginModules::parse_file(&text).map(Self).map_err(|error| refuse(error.to_string()))
@@ -251,6 +250,7 @@ impl JaasFile {
 }
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
+const JAAS_FILE: &str = "barnabas.jaas.file";
 
 struct Reader<'a> {
     layers: &'a Layers,
@@ -321,7 +321,16 @@ impl Reader<'_> {
     fn jaas(&self, listener: &str, mechanism: SaslMechanism) -> Result<LoginModules, ConfigError> {
         let key = self.jaas_key(listener, mechanism);
         let Some(setting) = self.layers.given(&key) else {
-            return Ok(self.layers.jaas_file.section(listener, mechanism).unwrap_or_default());
+            let section = self.layers.jaas_file.section(listener, mechanism).unwrap_or_default();
+            // Java substitutes system properties in a JAAS file. Here the placeholder would become the password.
+            if section.has_placeholder() {
+                let why = format!(
+                    "an option for {mechanism} contains a ${{...}} placeholder, which is not expanded in a \
+                     JAAS file; write the value itself, or use {key} with a config provider"
+                );
+                return Err(ConfigError::refused(JAAS_FILE, self.layers.given(JAAS_FILE), why));
+            }
+            return Ok(section);
         };
         LoginModules::parse(&setting.value)
             .map_err(|why| ConfigError::refused(&key, Some(setting), why))

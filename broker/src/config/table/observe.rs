@@ -6,8 +6,8 @@ use super::row::{ConfigKey, int, list, long, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     list("config.providers").default("").cluster_wide().acted(
-        "Names of providers for ${provider:path:key} references in values; each needs \
-         config.providers.NAME.class."),
+        "Names of providers for ${provider:path:key} references in static settings; each needs \
+         config.providers.NAME.class. References in dynamic configs are rejected."),
     int("kafka.metrics.polling.interval.secs").default("10").min(1)
         .not_applicable(reasons::JAVA_METRICS,
         "How often Kafka's metrics reporters poll."),

@@ -2,6 +2,11 @@
 
 use std::fs;
 
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{incremental_alter_configs, metadata};
+use tests::barnabas::Node;
+use tests::client::{Client, ask_as};
+use tests::configs::BROKER;
 use tests::secured::{STORE_PASSWORD, Secured, password};
 use tests::tool::{kcat, run_kcat};
 
@@ -31,5 +36,81 @@ fn nobody_reads_passwords_in_logs_and_answers() {
             let line = said.lines().find(|line| line.contains(secret));
             assert!(line.is_none(), "{secret}: {line:?}");
         }
+    }
+}
+
+const JAAS_KEY: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
+const REFERENCE: &str = "${file:/run/secrets/users:dora}";
+
+/// Returns a PLAIN login module with the users `node`, `admin` and `dora`.
+fn jaas_with_dora(dora_password: &str) -> String {
+    format!(
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" \
+         password=\"node-secret\" user_node=\"node-secret\" user_admin=\"admin-secret\" \
+         user_dora=\"{dora_password}\";"
+    )
+}
+
+/// Sets one dynamic config of broker 1, and returns the error code and message.
+fn alter(admin: &mut Client, name: &str, value: &str) -> (i16, String) {
+    let config = incremental_alter_configs::AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    };
+    let resource = incremental_alter_configs::AlterConfigsResource {
+        resource_type: BROKER,
+        resource_name: "1".into(),
+        configs: vec![config],
+    };
+    let request =
+        incremental_alter_configs::Request { resources: vec![resource], validate_only: false };
+    let result = admin.call(1, &request).responses.remove(0);
+    (result.error_code, result.error_message.unwrap_or_default().to_string())
+}
+
+#[test]
+fn a_provider_reference_in_a_dynamic_config_is_rejected() {
+    let secured = Secured::new("SASL_PLAINTEXT").with("config.providers", "file").with(
+        "config.providers.file.class",
+        "org.apache.kafka.common.config.provider.FileConfigProvider",
+    );
+    let broker = secured.node().start();
+    let mut admin = Client::connect_as(&secured.admin(), &broker.bootstrap());
+    for (name, value) in [
+        (JAAS_KEY, jaas_with_dora(REFERENCE).as_str()),
+        ("listener.name.sasl_plaintext.ssl.key.password", "${env:HOME}"),
+    ] {
+        let (code, message) = alter(&mut admin, name, value);
+        assert_eq!(code, ErrorCode::InvalidRequest.code(), "{name}");
+        assert!(message.contains("references are not resolved in dynamic configs"), "{message}");
+        assert!(!message.contains("node-secret"), "{message}");
+    }
+    let dora = secured.access("dora").saying(REFERENCE);
+    assert!(ask_as(Some(&dora), &broker.bootstrap(), 1, &metadata::Request::default()).is_none());
+    broker.stop();
+}
+
+#[test]
+fn an_unresolved_reference_in_a_static_password_prevents_startup() {
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let in_property = secured.node().with(JAAS_KEY, &jaas_with_dora(REFERENCE));
+
+    let in_file = Node::new();
+    let file = in_file.scratch().join("jaas.conf");
+    let listeners = format!("SASL_PLAINTEXT://{}", in_file.bootstrap());
+    fs::write(&file, format!("KafkaServer {{ {} }};", jaas_with_dora("${dora.password}"))).unwrap();
+    let in_file = in_file
+        .with("listeners", &listeners)
+        .with("inter.broker.listener.name", "SASL_PLAINTEXT")
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with("barnabas.jaas.file", &file.display().to_string());
+
+    for (node, error) in
+        [(in_property, "is not in config.providers"), (in_file, "is not expanded in a JAAS file")]
+    {
+        let mut broker = node.launch();
+        let _ = broker.process().wait_for_line(error);
+        assert!(!broker.process().wait_for_end().success());
     }
 }
