@@ -1,8 +1,9 @@
 //! The node that runs on this machine or in this container, and where it listens: its process says
 //! how it was started, so its file and its `--override`s count, and not the variables of who asks.
 //!
-//! What it says decides which files are read and who is told a password, so only nodes of the same user
-//! are heard: anybody can call a process `barnabas`.
+//! That configuration decides which files the command reads and where it sends a password, and any process can call
+//! itself `barnabas`. A process is therefore trusted only if it could read those files itself: it must have the same
+//! user ID and the same view of the file system and the network.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -183,10 +184,13 @@ fn are_one_cluster(nodes: &[Running]) -> bool {
     listing.iter().all(|node| node.controller.quorum == *quorum) && alone.iter().all(is_listed)
 }
 
-const NOBODY: &str = "no process named barnabas runs here as this user";
+const NOBODY: &str = "no barnabas server runs as this user in this mount and network namespace";
 
 /// The bits of a program that runs as its owner or group, whoever starts it.
 const SET_ID_BITS: u32 = 0o6000;
+
+/// The links in `/proc/PID` that determine what a path or an address means to a process.
+const SHARED_CONTEXT: [&str; 3] = ["ns/mnt", "ns/net", "root"];
 
 /// What the nodes are configured to be that run here.
 fn nodes(proc: &Path) -> Result<Vec<Running>, String> {
@@ -248,7 +252,20 @@ fn is_heard(process: &Path) -> io::Result<bool> {
     if owner != rustix::process::geteuid().as_raw() {
         return Ok(false);
     }
-    Ok(process.join("exe").metadata()?.mode() & SET_ID_BITS == 0)
+    Ok(shares_context(process)? && process.join("exe").metadata()?.mode() & SET_ID_BITS == 0)
+}
+
+/// Returns whether paths and addresses mean the same to `process` as to this process. A process in a container often
+/// has the same user ID, but must not be able to name files of the host.
+fn shares_context(process: &Path) -> io::Result<bool> {
+    let own = process.with_file_name("self");
+    let inode = |path: PathBuf| path.metadata().map(|found| (found.dev(), found.ino()));
+    for link in SHARED_CONTEXT {
+        if inode(process.join(link))? != inode(own.join(link))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The strings of a file in which each ends with a zero byte.
@@ -276,7 +293,7 @@ fn reachable(endpoint: &Endpoint) -> String {
 #[cfg(test)]
 mod tests {
     use std::fs::Permissions;
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
 
     use super::*;
 
@@ -287,6 +304,12 @@ mod tests {
         std::fs::write(process.join("cmdline"), line.replace(' ', "\0") + "\0").unwrap();
         std::fs::write(process.join("environ"), environment.replace(' ', "\0") + "\0").unwrap();
         std::fs::write(process.join("exe"), "").unwrap();
+        std::fs::create_dir_all(process.join("ns")).unwrap();
+        for link in SHARED_CONTEXT.into_iter().filter(|link| !process.join(link).exists()) {
+            let own = proc.join("self").join(link);
+            std::fs::create_dir_all(&own).unwrap();
+            symlink(own, process.join(link)).unwrap();
+        }
     }
 
     fn address_of(line: &str, environment: &str, file: &str) -> Result<String, String> {
@@ -347,6 +370,19 @@ mod tests {
         assert_eq!(cluster(proc.path()).unwrap_err(), NOBODY);
         std::fs::set_permissions(&exe, Permissions::from_mode(0o755)).unwrap();
         assert_eq!(addresses(proc.path()), ["localhost:2"]);
+    }
+
+    #[test]
+    fn a_process_with_another_namespace_or_root_is_ignored() {
+        for link in ["ns/mnt", "ns/net", "root"] {
+            let proc = tempfile::tempdir().unwrap();
+            process(proc.path(), "1", "barnabas server", "KAFKA_LISTENERS=PLAINTEXT://:2");
+            assert_eq!(addresses(proc.path()), ["localhost:2"]);
+            let path = proc.path().join("1").join(link);
+            std::fs::remove_file(&path).unwrap();
+            std::fs::create_dir(&path).unwrap();
+            assert_eq!(cluster(proc.path()).unwrap_err(), NOBODY, "{link}");
+        }
     }
 
     #[test]

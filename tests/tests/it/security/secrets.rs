@@ -1,14 +1,16 @@
 //! Passwords are in files and requests, and nowhere else.
 
 use std::fs;
+use std::process::Command;
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{incremental_alter_configs, metadata};
 use tests::barnabas::Node;
 use tests::client::{Client, ask_as};
 use tests::configs::BROKER;
+use tests::environment::barnabas_binary;
 use tests::secured::{STORE_PASSWORD, Secured, password};
-use tests::tool::{kcat, run_kcat};
+use tests::tool::{kcat, output_of, run_kcat};
 
 #[test]
 fn nobody_reads_passwords_in_logs_and_answers() {
@@ -113,4 +115,33 @@ fn an_unresolved_reference_in_a_static_password_prevents_startup() {
         let _ = broker.process().wait_for_line(error);
         assert!(!broker.process().wait_for_end().success());
     }
+}
+
+/// The server's configuration names a file as its password. The command can authenticate only by sending that file.
+#[test]
+fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
+    if !output_of(Command::new("unshare").args(["--mount", "true"]), "").success {
+        #[expect(clippy::print_stdout, reason = "a test that did not run must say so")]
+        {
+            println!("SKIPPED: creating a mount namespace requires root");
+        }
+        return;
+    }
+    let host = tempfile::tempdir().unwrap();
+    fs::write(host.path().join("private"), "node-secret").unwrap();
+    let reference = format!("password=\"${{dir:{}:private}}\"", host.path().display());
+    let secured = Secured::new("SASL_PLAINTEXT")
+        .with("config.providers", "dir")
+        .with("config.providers.dir.class", "DirectoryConfigProvider")
+        .with(JAAS_KEY, &jaas_with_dora("unused").replace("password=\"node-secret\"", &reference));
+    let authenticates = |node: Node| {
+        let broker = node.start();
+        let mut command = Command::new(barnabas_binary());
+        command.args(["health", "--ready", "--timeout", "20000", "--bootstrap", &node.bootstrap()]);
+        let success = output_of(&mut command, "").success;
+        broker.stop();
+        success
+    };
+    assert!(authenticates(secured.node()));
+    assert!(!authenticates(secured.node().run_by(&["unshare", "--mount"])));
 }
