@@ -2,14 +2,15 @@
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+/// One byte is too small for a core file. A limit of 0 would not be enough: if `core_pattern` is a pipe, Linux ignores
+/// every limit except 1 (`fs/coredump.c`).
+const LIMIT_BYTES: u64 = 1;
+
 /// Has a crash of this process leave none. The hard limit stays, so that who looks for the cause of a
 /// crash can switch them on while it runs (`prlimit --core=unlimited --pid N`).
 pub fn leave_none() {
     let mut limit = getrlimit(Resource::Core);
-    if limit.current == Some(0) {
-        return;
-    }
-    limit.current = Some(0);
+    limit.current = Some(limit.maximum.map_or(LIMIT_BYTES, |maximum| maximum.min(LIMIT_BYTES)));
     if let Err(error) = setrlimit(Resource::Core, limit) {
         tracing::warn!(%error, "A crash would leave a core dump, which holds secrets");
     }
@@ -24,6 +25,7 @@ mod tests {
         let before = getrlimit(Resource::Core);
         leave_none();
         let now = getrlimit(Resource::Core);
-        assert_eq!((now.current, now.maximum), (Some(0), before.maximum));
+        let expected = u64::from(before.maximum != Some(0));
+        assert_eq!((now.current, now.maximum), (Some(expected), before.maximum));
     }
 }

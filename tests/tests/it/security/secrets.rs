@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{incremental_alter_configs, metadata};
+use protocol_codec::messages::{describe_configs, incremental_alter_configs, metadata};
 use tests::barnabas::Node;
 use tests::client::{Client, ask_as};
 use tests::configs::BROKER;
@@ -144,4 +144,43 @@ fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
     };
     assert!(authenticates(secured.node()));
     assert!(!authenticates(secured.node().run_by(&["unshare", "--mount"])));
+}
+
+#[test]
+fn dynamic_passwords_appear_in_no_log_line_response_or_command_output() {
+    let secured = Secured::new("SASL_PLAINTEXT").with("barnabas.log.level", "trace");
+    let node = secured.node().run_by(&["sh", "-c", r#"exec "$@" 2>log"#, "sh"]);
+    let broker = node.start();
+    let mut admin = Client::connect_as(&secured.admin(), &broker.bootstrap());
+    let jaas = jaas_with_dora("dora-secret");
+    let (code, mut output) = alter(&mut admin, JAAS_KEY, &jaas.replace(';', " dora-secret;"));
+    assert_eq!(code, ErrorCode::InvalidRequest.code());
+    for (name, value) in [(JAAS_KEY, jaas.as_str()), ("plugin.password", "dora-secret")] {
+        assert_eq!(alter(&mut admin, name, value).0, 0, "{name}");
+    }
+    let resource = describe_configs::DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: "1".into(),
+        configuration_keys: None,
+    };
+    let describe = describe_configs::Request {
+        resources: vec![resource],
+        include_synonyms: true,
+        ..Default::default()
+    };
+    output += &format!("{:?}", admin.call(4, &describe));
+    let run = |words: &str| {
+        let answer = output_of(Command::new(barnabas_binary()).args(words.split(' ')), "");
+        answer.stdout + &answer.stderr
+    };
+    let configs = run(&format!("config get --broker 1 -o json -b {}", broker.bootstrap()));
+    assert!(configs.contains("plugin.password"), "{configs}");
+    output += &configs;
+    broker.stop();
+    for command in ["storage info", "log verify"] {
+        output += &run(&format!("{command} {}", node.data().display()));
+    }
+    output += &fs::read_to_string(node.scratch().join("log")).unwrap();
+    assert!(output.contains("plugin.password=[hidden]"), "the change was not logged");
+    assert_eq!(output.lines().find(|line| line.contains("dora-secret")), None);
 }

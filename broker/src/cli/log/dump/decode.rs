@@ -1,6 +1,7 @@
 //! Keys and values of records, as what they are.
 
 use bytes::Bytes;
+use controller::image::configs::ConfigResourceType;
 use protocol_codec::coordinator_records::{consumer_offsets, share_group_state, transaction_state};
 use protocol_codec::json::JsonWriter;
 use protocol_codec::metadata_records::{MetadataRecord, QuorumRecord};
@@ -8,6 +9,7 @@ use protocol_codec::records::RecordView;
 
 use super::Decoder;
 use crate::cli::output::Value;
+use crate::config::settings::shown;
 
 type Named = Vec<(&'static str, Value)>;
 
@@ -77,7 +79,8 @@ fn typed(name: &str, number: i16, data: impl FnOnce(&mut JsonWriter)) -> String 
 }
 
 fn metadata(value: Bytes) -> Option<Named> {
-    let (record, version) = MetadataRecord::decode(value).ok()?;
+    let (mut record, version) = MetadataRecord::decode(value).ok()?;
+    redact(&mut record);
     let json = write(|w| {
         w.begin_object();
         w.key("type");
@@ -89,6 +92,22 @@ fn metadata(value: Bytes) -> Option<Named> {
         w.end_object();
     });
     Some(vec![("payload", Value::Json(json))])
+}
+
+/// Removes passwords and SCRAM keys, because dumps are often attached to bug reports.
+fn redact(record: &mut MetadataRecord) {
+    match record {
+        MetadataRecord::Config(config)
+            if config.resource_type == ConfigResourceType::Broker.code() =>
+        {
+            config.value = config.value.as_ref().map(|value| shown(&config.name, value).into());
+        }
+        MetadataRecord::UserScramCredential(credential) => {
+            credential.stored_key = Bytes::new();
+            credential.server_key = Bytes::new();
+        }
+        _ => {}
+    }
 }
 
 /// `TopicRecord` is `TOPIC_RECORD` in Kafka's output.

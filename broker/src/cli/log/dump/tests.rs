@@ -3,7 +3,9 @@
 use protocol_codec::coordinator_records::consumer_offsets::{
     Key, OffsetCommitKey, OffsetCommitValue, Value as OffsetsValue,
 };
-use protocol_codec::metadata_records::{FeatureLevelRecord, MetadataRecord};
+use protocol_codec::metadata_records::{
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, UserScramCredentialRecord,
+};
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::record::Header;
 use protocol_codec::records::{BatchBuilder, Compression};
@@ -160,6 +162,37 @@ fn internal_topics_are_decoded_by_their_names() {
     for name in [name, "00000000000000000030-0000000001.checkpoint"] {
         let text = lines(&fixture("__cluster_metadata-0", name, &bytes), true);
         assert!(text.contains(wanted), "{text}");
+    }
+}
+
+#[test]
+fn passwords_and_scram_keys_in_metadata_records_are_hidden() {
+    let config = |name: &str, value: &str| {
+        MetadataRecord::Config(ConfigRecord {
+            resource_type: 4,
+            resource_name: "1".into(),
+            name: name.into(),
+            value: Some(value.into()),
+        })
+    };
+    let credential = UserScramCredentialRecord {
+        stored_key: b"stored"[..].into(),
+        server_key: b"server"[..].into(),
+        ..Default::default()
+    };
+    let mut batch = BatchBuilder::new();
+    for record in [
+        config("listener.name.a.ssl.key.password", "hush"),
+        config("max.connections", "77"),
+        MetadataRecord::UserScramCredential(credential),
+    ] {
+        batch.append(0, None, Some(&record.encode(0).unwrap()), &[]).unwrap();
+    }
+    let bytes = batch.build().unwrap();
+    let text = lines(&fixture("__cluster_metadata-0", "00000000000000000000.log", &bytes), true);
+    for expected in [r#""value":"[hidden]""#, r#""value":"77""#, r#""storedKey":"","serverKey":"""#]
+    {
+        assert!(text.contains(expected), "{text}");
     }
 }
 
