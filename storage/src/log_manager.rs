@@ -105,8 +105,8 @@ pub struct LogManagerConfig {
     pub retention_check_interval_ms: i64,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
-    /// `producer.id.expiration.check.interval.ms`. Expiry goes by the timestamps of records, so a
-    /// producer of old records is forgotten at the next check, and its batch sent again is a new one.
+    /// `producer.id.expiration.check.interval.ms`. Expiry uses the timestamps of records, so a
+    /// producer of old records expires once it has been idle for one whole interval.
     pub producer_id_expiration_check_interval_ms: i64,
 }
 

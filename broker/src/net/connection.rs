@@ -42,7 +42,7 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 const REQUESTS_A_TURN: usize = 64;
 
 /// The time between an isolated broker's last response and the end of the connection. If librdkafka loses its last
-/// connection while it still processes a Metadata response, it cancels that rebootstrap and never starts another.
+/// connection while it still processes a Metadata response, it cancels its rebootstrap and never starts another.
 const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
 
 /// When answers of others need the memory, a client may leave its own unread for this time. One that has closed
