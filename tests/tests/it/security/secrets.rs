@@ -121,7 +121,6 @@ fn an_unresolved_reference_in_a_static_password_prevents_startup() {
 #[test]
 fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
     if !output_of(Command::new("unshare").args(["--mount", "true"]), "").success {
-        #[expect(clippy::print_stdout, reason = "a test that did not run must say so")]
         {
             println!("SKIPPED: creating a mount namespace requires root");
         }
