@@ -57,7 +57,7 @@ pub(super) fn here(proc: &Path) -> Vec<Here> {
 /// Why there is no such address.
 pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access), String> {
     let mut nodes = nodes(proc)?;
-    let node = nodes.pop().ok_or(NOBODY)?;
+    let node = nodes.pop().ok_or(NO_LOCAL_SERVER)?;
     if !nodes.is_empty() {
         return Err("more than one node runs here".to_owned());
     }
@@ -153,7 +153,7 @@ fn is_at(endpoint: &Endpoint, address: &str) -> bool {
 pub(super) fn cluster(proc: &Path) -> Result<Vec<Asked>, String> {
     let nodes = nodes(proc)?;
     if nodes.is_empty() {
-        return Err(NOBODY.to_owned());
+        return Err(NO_LOCAL_SERVER.to_owned());
     }
     let listeners = nodes.iter().filter_map(|node| Some((node, node.of_nodes()?)));
     let mut listeners: Vec<_> = listeners.map(|(node, at)| (reachable(at), node, at)).collect();
@@ -184,7 +184,8 @@ fn are_one_cluster(nodes: &[Running]) -> bool {
     listing.iter().all(|node| node.controller.quorum == *quorum) && alone.iter().all(is_listed)
 }
 
-const NOBODY: &str = "no barnabas server runs as this user in this mount and network namespace";
+const NO_LOCAL_SERVER: &str =
+    "no barnabas server runs as this user in this mount and network namespace";
 
 /// The bits of a program that runs as its owner or group, whoever starts it.
 const SET_ID_BITS: u32 = 0o6000;
@@ -367,7 +368,7 @@ mod tests {
         process(proc.path(), "1", "barnabas server", "KAFKA_LISTENERS=PLAINTEXT://:2");
         let exe = proc.path().join("1/exe");
         std::fs::set_permissions(&exe, Permissions::from_mode(0o4755)).unwrap();
-        assert_eq!(cluster(proc.path()).unwrap_err(), NOBODY);
+        assert_eq!(cluster(proc.path()).unwrap_err(), NO_LOCAL_SERVER);
         std::fs::set_permissions(&exe, Permissions::from_mode(0o755)).unwrap();
         assert_eq!(addresses(proc.path()), ["localhost:2"]);
     }
@@ -381,7 +382,7 @@ mod tests {
             let path = proc.path().join("1").join(link);
             std::fs::remove_file(&path).unwrap();
             std::fs::create_dir(&path).unwrap();
-            assert_eq!(cluster(proc.path()).unwrap_err(), NOBODY, "{link}");
+            assert_eq!(cluster(proc.path()).unwrap_err(), NO_LOCAL_SERVER, "{link}");
         }
     }
 
@@ -451,7 +452,7 @@ mod tests {
     #[test]
     fn what_is_unclear_is_said() {
         let nothing = address_of("cat barnabas", "", "").unwrap_err();
-        assert_eq!(nothing, NOBODY);
+        assert_eq!(nothing, NO_LOCAL_SERVER);
         let refused = address_of("barnabas server f", "", "listeners=x").unwrap_err();
         assert!(refused.contains("listeners=x"), "{refused}");
         let proc = tempfile::tempdir().unwrap();

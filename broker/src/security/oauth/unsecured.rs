@@ -83,7 +83,7 @@ impl UnsecuredRules {
         let name = jws.claims.get(&self.principal_claim_name).and_then(Value::as_str);
         let name = name
             .filter(|name| !java_text::trim(name).is_empty())
-            .ok_or(refuse("it names nobody"))?;
+            .ok_or(refuse("its principal claim is missing or empty"))?;
         let scope = self.scope(&jws.claims);
         if self.required_scope.iter().any(|wanted| !scope.contains(wanted.as_str())) {
             let missing_scope = Some(format!("[{}]", self.required_scope.join(", ")));
@@ -145,7 +145,7 @@ mod tests {
             (none, r#"{"name":"a","exp":100}"#, 101_000, "it has expired"),
             (none, r#"{"name":"a","exp":100,"iat":10}"#, 8_999, "it was issued in the future"),
             (none, r#"{"name":"a","exp":10,"iat":10}"#, 9_500, "it expires before"),
-            (none, r#"{"sub":"a","exp":100}"#, 0, "it names nobody"),
+            (none, r#"{"sub":"a","exp":100}"#, 0, "its principal claim is missing or empty"),
             (none, r#"{"name":"a","exp":100,"scope":"read"}"#, 0, "it lacks a scope"),
         ] {
             let refused = rules.check(&token(header, claims), now_ms).unwrap_err();

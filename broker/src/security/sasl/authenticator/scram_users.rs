@@ -80,7 +80,7 @@ impl ScramUsers for KnownUsers {
     fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys {
         let image = self.authenticator.image.load();
         let decoys = &self.authenticator.decoys;
-        let Asked { salt, iterations } = if is_token {
+        let SaltParameters { salt, iterations } = if is_token {
             decoys.of_token(&image, name)
         } else {
             decoys.of(&image, mechanism, name)
@@ -89,8 +89,8 @@ impl ScramUsers for KnownUsers {
     }
 }
 
-/// What a client has to make of his password before he shows that he knows it.
-pub(super) struct Asked {
+/// The salt and iteration count that a SCRAM challenge sends to the client (RFC 5802).
+pub(super) struct SaltParameters {
     salt: Vec<u8>,
     iterations: NonZeroU32,
 }
@@ -117,13 +117,13 @@ impl Decoys {
     }
 
     /// Imitates a delegation token, which has the same salt for both mechanisms.
-    fn of_token(&self, image: &MetadataImage, id: &str) -> Asked {
+    fn of_token(&self, image: &MetadataImage, id: &str) -> SaltParameters {
         let digest = hmac::sign(&self.key(image), format!("token {id}").as_bytes());
         let salt = digest.as_ref().iter().copied().take(delegation_tokens::SALT_BYTES).collect();
-        Asked { salt, iterations: ITERATIONS }
+        SaltParameters { salt, iterations: ITERATIONS }
     }
 
-    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> Asked {
+    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> SaltParameters {
         let key = self.key(image);
         let secret = |of: &str, shape: &ScramShape| {
             let ScramShape { iterations, salt_bytes } = shape;
@@ -144,7 +144,7 @@ impl Decoys {
             Some(bytes) => (0..).flat_map(part).take(bytes).collect(),
         };
         let iterations = u32::try_from(shape.iterations).ok().and_then(NonZeroU32::new);
-        Asked { salt, iterations: iterations.unwrap_or(ITERATIONS).max(ITERATIONS) }
+        SaltParameters { salt, iterations: iterations.unwrap_or(ITERATIONS).max(ITERATIONS) }
     }
 }
 
@@ -160,8 +160,13 @@ pub(super) struct OwnKeys(Mutex<Vec<(SaslIdentity, ScramKeys)>>);
 const OWN_KEYS_MAX: usize = 4;
 
 impl OwnKeys {
-    fn of(&self, mechanism: ScramMechanism, identity: &SaslIdentity, asked: Asked) -> ScramKeys {
-        let Asked { salt, iterations } = asked;
+    fn of(
+        &self,
+        mechanism: ScramMechanism,
+        identity: &SaslIdentity,
+        asked: SaltParameters,
+    ) -> ScramKeys {
+        let SaltParameters { salt, iterations } = asked;
         let mut made = self.0.lock();
         let is_same = |(of, keys): &&(SaslIdentity, ScramKeys)| {
             of == identity && keys.salt == salt && keys.iterations == iterations.get()
