@@ -12,6 +12,7 @@ pub mod broken_links;
 pub mod command;
 pub mod config_rules;
 pub mod delta;
+pub mod fair_share;
 pub mod formation;
 pub mod forward;
 pub mod handle;
