@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use controller::ControllerHandle;
 use controller::command::{Command, CreateTopics, NewTopic, Outcome};
+use controller::fair_share::FairShare;
 use controller::mutation_quota::MutatingClient;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
@@ -17,20 +18,51 @@ use crate::group::OFFSETS_TOPIC;
 use crate::share::coordinator::SHARE_STATE_TOPIC;
 use crate::transaction::TRANSACTION_STATE_TOPIC;
 
-/// Topics that may be under creation at a time; requests for more are passed over until then.
-const IN_FLIGHT_MAX: usize = 10_000;
+/// The limit for the topics that are being created. One user's share is about 10,000 topics. A topic that does not fit
+/// is skipped, and its client requests it again.
+const IN_FLIGHT_BYTES_MAX: usize = 13_500 * TOPIC_BYTES;
+
+/// The memory of one pending topic, with the longest legal name.
+const TOPIC_BYTES: usize = 512;
 
 /// Creates topics in the background.
 #[derive(Clone, Debug)]
 pub struct AutoTopics {
     controller: ControllerHandle,
     config: Arc<LiveConfig>,
-    in_flight: Arc<Mutex<HashSet<Arc<str>>>>,
+    in_flight: Arc<Mutex<InFlight>>,
+}
+
+/// The topics that are being created.
+#[derive(Debug)]
+struct InFlight {
+    names: HashSet<Arc<str>>,
+    by_user: FairShare<Arc<str>>,
+}
+
+impl InFlight {
+    fn new() -> Self {
+        Self { names: HashSet::new(), by_user: FairShare::new(IN_FLIGHT_BYTES_MAX) }
+    }
+
+    /// Adds a topic and returns its name, unless it is pending already or exceeds the user's share. Internal topics have
+    /// no user and always fit.
+    fn add(&mut self, name: &str, user: Option<&Arc<str>>) -> Option<Arc<str>> {
+        if self.names.contains(name) {
+            return None;
+        }
+        if let Some(user) = user {
+            self.by_user.try_charge(user, TOPIC_BYTES).ok()?;
+        }
+        let name: Arc<str> = name.into();
+        self.names.insert(name.clone());
+        Some(name)
+    }
 }
 
 impl AutoTopics {
     pub fn new(controller: ControllerHandle, config: Arc<LiveConfig>) -> Self {
-        Self { controller, config, in_flight: Arc::default() }
+        Self { controller, config, in_flight: Arc::new(Mutex::new(InFlight::new())) }
     }
 
     /// Starts the creation of those topics that are not under way. Their names are legal. They count
@@ -42,19 +74,12 @@ impl AutoTopics {
     ) {
         let config = self.config.load();
         let brokers = self.controller.image().brokers.unfenced().count();
-        let mut topics = Vec::new();
-        {
+        let user = client.as_ref().map(|client| client.user.clone());
+        let topics: Vec<NewTopic> = {
             let mut in_flight = self.in_flight.lock();
-            for name in names {
-                if in_flight.len() >= IN_FLIGHT_MAX {
-                    break;
-                }
-                let name: Arc<str> = name.into();
-                if in_flight.insert(name.clone()) {
-                    topics.push(new_topic(name, &config, brokers));
-                }
-            }
-        }
+            let added = names.into_iter().filter_map(|name| in_flight.add(name, user.as_ref()));
+            added.map(|name| new_topic(name, &config, brokers)).collect()
+        };
         if topics.is_empty() {
             return;
         }
@@ -65,7 +90,7 @@ impl AutoTopics {
             default_replication_factor: config.topics.default_replication_factor,
         };
         let names = command.topics.iter().map(|topic| topic.name.clone()).collect();
-        let under_way = UnderWay { names, in_flight: self.in_flight.clone() };
+        let under_way = UnderWay { names, user, in_flight: self.in_flight.clone() };
         let command = Command::CreateTopics(command);
         let command = match client {
             Some(client) => client.charge(command, &self.controller.image().client_quotas),
@@ -78,14 +103,18 @@ impl AutoTopics {
 /// The topics of one creation. However it ends, by a panic too, they may be asked for again.
 struct UnderWay {
     names: Vec<Arc<str>>,
-    in_flight: Arc<Mutex<HashSet<Arc<str>>>>,
+    user: Option<Arc<str>>,
+    in_flight: Arc<Mutex<InFlight>>,
 }
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
         for name in &self.names {
-            in_flight.remove(name);
+            in_flight.names.remove(name);
+        }
+        if let Some(user) = &self.user {
+            in_flight.by_user.release(user, self.names.len() * TOPIC_BYTES);
         }
     }
 }
@@ -158,5 +187,24 @@ fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic 
         replication_factor: replication_factor.min(brokers),
         configs: configs.collect(),
         ..NewTopic::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_cannot_block_the_creation_of_other_topics() {
+        let in_flight = Arc::new(Mutex::new(InFlight::new()));
+        let [alice, bob] = ["alice", "bob"].map(|user| Some(Arc::<str>::from(user)));
+        let add = |name: &str, user: &Option<Arc<str>>| in_flight.lock().add(name, user.as_ref());
+        let names: Vec<_> = (0..20_000).filter_map(|n| add(&n.to_string(), &alice)).collect();
+        assert_eq!(names.len(), 10_125);
+        assert!(add("0", &bob).is_none(), "the topic is pending already");
+        assert!(add("other", &bob).is_some());
+        assert!(add(OFFSETS_TOPIC, &None).is_some());
+        drop(UnderWay { names, user: alice, in_flight: in_flight.clone() });
+        assert_eq!(in_flight.lock().by_user.total(), TOPIC_BYTES);
     }
 }
