@@ -15,6 +15,9 @@ use crate::metrics::Exposition;
 /// Groups with a topic that are counted by name. Those that come later are counted together, without one.
 const NAMED_MAX: usize = 1_000;
 
+/// A group with a longer ID is counted without a name. Group IDs can have 32,767 bytes.
+const GROUP_ID_BYTES_MAX: usize = 1_024;
+
 #[derive(Debug, Default)]
 pub struct LostRecords(Mutex<BTreeMap<Place, Counts>>);
 
@@ -47,7 +50,8 @@ impl LostRecords {
     fn count(&self, group: &StrBytes, topic: &Arc<str>, add: impl FnOnce(&mut Counts)) {
         let mut all = self.0.lock();
         let place = (group.clone(), Arc::clone(topic));
-        let is_named = all.len() < NAMED_MAX || all.contains_key(&place);
+        let is_named = group.len() <= GROUP_ID_BYTES_MAX
+            && (all.len() < NAMED_MAX || all.contains_key(&place));
         let place = if is_named { place } else { (StrBytes::default(), "".into()) };
         add(all.entry(place).or_default());
     }
@@ -87,7 +91,8 @@ mod tests {
         let one =
             GivenUp { first: 3, last: 4, deliveries: 1, reason: Reason::Rejected, is_kept: false };
         let topic: Arc<str> = "t".into();
-        for group in 0..NAMED_MAX + 5 {
+        lost.given_up(&"g".repeat(GROUP_ID_BYTES_MAX + 1).into(), &topic, &one);
+        for group in 0..NAMED_MAX + 3 {
             lost.given_up(&group.to_string().as_str().into(), &topic, &one);
         }
         lost.given_up(&"7".into(), &topic, &GivenUp { reason: Reason::Exhausted, ..one });

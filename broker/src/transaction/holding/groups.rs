@@ -3,6 +3,7 @@
 //! waits for, and until when.
 
 use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -20,9 +21,9 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 /// With more groups than this, those before are forgotten.
 const GROUPS_MAX: usize = 1000;
 
-/// The groups that wait.
+/// The groups that wait, by the hash of the group ID, because an ID can have 32,767 bytes.
 #[derive(Debug, Default)]
-pub struct Waiting(Mutex<HashMap<StrBytes, Group>>);
+pub struct Waiting(Mutex<HashMap<u64, Group>>);
 
 #[derive(Debug, Clone, Copy)]
 struct Group {
@@ -35,12 +36,13 @@ impl Waiting {
     /// Notes that a group was refused; whether to tell of it now, which is once.
     fn refused(&self, group: &StrBytes, now: Instant) -> bool {
         let mut groups = self.0.lock();
-        let known = groups.get_mut(group);
+        let hash = groups.hasher().hash_one(group);
+        let known = groups.get_mut(&hash);
         let Some(known) = known.filter(|one| now - one.asked < FORGOTTEN_AFTER) else {
             if groups.len() >= GROUPS_MAX {
                 groups.clear();
             }
-            groups.insert(owned_str(group), Group { since: now, asked: now, told: false });
+            groups.insert(hash, Group { since: now, asked: now, told: false });
             return false;
         };
         known.asked = now;
