@@ -118,8 +118,7 @@ pub struct NodeAddress {
 
 impl Broker {
     pub fn new(parts: Parts) -> Self {
-        let slots = parts.config.load().fetch.max_incremental_fetch_session_cache_slots;
-        let fetch_sessions = FetchSessionCache::new(slots);
+        let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
         Self {
             parts,
             fetch_sessions,

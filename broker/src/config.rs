@@ -174,6 +174,8 @@ pub struct FetchConfig {
     pub fetch_max_bytes: usize,
     /// Most incremental fetch sessions that are kept (KIP-227).
     pub max_incremental_fetch_session_cache_slots: usize,
+    /// `barnabas.session.cache.max.bytes`: applies separately to fetch sessions, share sessions and share partitions.
+    pub session_cache_max_bytes: usize,
 }
 
 /// How followers fetch, and when they count as lagging.

@@ -27,6 +27,7 @@
 //! | [`quorum`] | the way to the other nodes of the metadata quorum |
 //! | [`run`] | one node from start to stop |
 //! | [`security`], [`quota`] | who may do what, and what it costs: asked by the wrapper |
+//! | [`fair_cache`] | a bounded cache that principals share fairly |
 //! | [`telemetry`] | metrics that clients push |
 //! | `java_text` | trimming with Java's semantics, for principal names and config values |
 //! | [`pattern`] | expressions that ids are to match, as Kafka reads them |
@@ -57,6 +58,7 @@ pub mod context;
 pub mod coordinator;
 pub mod dispatch;
 pub mod error_mapping;
+pub mod fair_cache;
 pub mod group;
 pub mod handlers;
 pub mod http;

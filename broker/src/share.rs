@@ -3,6 +3,7 @@
 //!
 //! - [`partition`]: a partition as one group uses it, pure: all that is decided about records
 //! - [`leader`]: the same at the partition's leader, with its log and those who wait; [`leaders`]: all of them
+//! - [`leader_memory`]: the limit on the share partitions that clients can load
 //! - [`dead_letters`]: what becomes of records that a group has given up; [`lost`]: how many these are
 //! - [`session`]: who fetches what; the requests are in `handlers/share_fetch.rs` and `share_acknowledge.rs`
 //! - [`coordinator`]: where groups are, kept in `__share_group_state`; [`persister`]: the way there
@@ -17,6 +18,7 @@ pub mod deletion;
 pub mod ends;
 pub mod key;
 pub mod leader;
+pub mod leader_memory;
 pub mod leaders;
 pub mod lost;
 pub mod partition;

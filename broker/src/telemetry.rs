@@ -23,6 +23,7 @@ use self::instances::Instances;
 use self::subscription::Subscription;
 use crate::context::RequestContext;
 use crate::metrics::Exposition;
+use crate::security::Principal;
 
 /// How much larger than the limit of a message its contents may be: metrics repeat their names.
 const UNPACKED_FACTOR: usize = 8;
@@ -31,8 +32,9 @@ const UNPACKED_FACTOR: usize = 8;
 const NAME_CHARS_MAX: usize = 256;
 
 /// Who pushes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
+    pub principal: Principal,
     /// Chosen by the first broker that was asked; the client keeps it.
     pub instance_id: Uuid,
     pub id: StrBytes,
@@ -53,7 +55,8 @@ impl Client {
         let id = name(&context.client_id());
         let peer = context.connection.peer;
         let (address, port) = (peer.ip().to_string(), peer.port());
-        Self { instance_id, id, software_name, software_version, address, port }
+        let principal = context.connection.principal().clone();
+        Self { principal, instance_id, id, software_name, software_version, address, port }
     }
 
     /// About what it takes to say whose a number is, in bytes.
@@ -71,6 +74,7 @@ impl Telemetry {
     ///
     /// # Errors
     /// `THROTTLING_QUOTA_EXCEEDED`: it was told the same less than an interval ago.
+    /// `INVALID_REQUEST` if the instance ID belongs to another principal.
     pub fn subscribe(
         &self,
         client: &Client,
@@ -108,7 +112,7 @@ impl Telemetry {
         let samples = unpacked.and_then(|bytes| otlp::read(&bytes).ok());
         let samples = samples.ok_or(ErrorCode::InvalidRecord)?;
         let bytes = samples.size() + samples.len() * client.size();
-        self.0.lock().keep(client, samples, bytes);
+        self.0.lock().keep(client, samples, bytes, now_ms);
         Ok(())
     }
 

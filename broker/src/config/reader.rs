@@ -185,6 +185,7 @@ impl<'a> Reader<'a> {
             fetch_max_bytes: self.size("fetch.max.bytes"),
             max_incremental_fetch_session_cache_slots: self
                 .size("max.incremental.fetch.session.cache.slots"),
+            session_cache_max_bytes: self.size("barnabas.session.cache.max.bytes"),
         }
     }
 

@@ -30,7 +30,7 @@ use crate::blocking;
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::{self, Answer, Fault, Reply};
-use crate::replication::fetch_session::FetchSession;
+use crate::replication::fetch_session::{FetchSession, Owner};
 use crate::security::{Operation, Resource};
 use crate::transaction::holding;
 use read::{Limits, MayRead, PartitionRead, read_all};
@@ -75,7 +75,9 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         Some(topic) => broker.allows(context, Operation::Read, Resource::Topic(topic)),
         None => true,
     };
-    let mut opened = match session::open(broker, context.api_version, request) {
+    let is_follower = is_broker && matches!(limits.reader, Reader::Follower(_));
+    let owner = Owner { principal: context.connection.principal(), is_follower };
+    let mut opened = match session::open(broker, owner, context.api_version, request) {
         Ok(opened) => opened,
         Err(code) => {
             let response = Response { error_code: code.into(), ..Default::default() };
@@ -89,6 +91,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         follower.note(opened.session());
     }
     let reads = read_until_enough(broker, opened.session(), &limits, &may_read, max_wait).await;
+    opened.discard_if_invalid(&reads);
     if let Reader::Follower(follower) = limits.reader {
         follower.note_served(broker, opened.session(), &reads);
     }

@@ -14,7 +14,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
     let opened = member.and_then(|member| {
         let sessions = broker.shares().sessions();
-        sessions.acknowledge(&member, request.share_session_epoch).map(|()| member)
+        let (owner, now_ms) = (context.connection.principal(), broker.clock().monotonic_ms());
+        sessions.acknowledge(owner, &member, request.share_session_epoch, now_ms).map(|()| member)
     });
     match opened {
         Ok(member) => acknowledge(broker, context, &member, request).await,
@@ -63,7 +64,7 @@ async fn acknowledge(
         }
     }
     if request.share_session_epoch == FINAL_EPOCH {
-        broker.shares().sessions().end(member);
+        broker.shares().sessions().end(context.connection.principal(), member);
         broker.shares().release(member);
     }
     response

@@ -21,6 +21,7 @@ use super::share_partition::{AckBatch, Lookup, ack_batches, member, settled};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::dispatch::{Answer, Fault, Reply};
+use crate::security::{Operation, Resource};
 use crate::share::leader::{AckFailure, Found, Settled, Wanted};
 use crate::share::partition::acquire::Asked;
 use crate::share::session::{self, FINAL_EPOCH, Member, Place, Places};
@@ -105,15 +106,33 @@ fn open(
     let connection = &context.connection;
     let epoch = request.share_session_epoch;
     let asked = session::Asked {
+        principal: connection.principal(),
         epoch,
         connection: connection.id,
         added: &added,
         forgotten: &forgotten,
         has_acks,
+        adds_readable: names_readable_partition(broker, context, request),
     };
-    let places = broker.shares().sessions().fetch(member, &asked)?;
-    connection.keep(|| Box::new(broker.shares().guard(connection.id)));
-    Ok(places)
+    let (shares, mut ended) = (broker.shares(), Vec::new());
+    let places = shares.sessions().fetch(member, &asked, broker.clock().monotonic_ms(), &mut ended);
+    for member in &ended {
+        shares.release(member);
+    }
+    connection.keep(|| Box::new(shares.guard(connection.id)));
+    places
+}
+
+/// Returns whether the request names a partition that exists and that the client may read.
+fn names_readable_partition(broker: &Broker, context: &RequestContext, request: &Request) -> bool {
+    let image = broker.image();
+    request.topics.iter().any(|named| {
+        image.topics.by_id(&named.topic_id).is_some_and(|topic| {
+            named.partitions.iter().any(|one| topic.partition(one.partition_index).is_some())
+                // The fetch itself authorizes the topic again and writes the audit log.
+                && broker.would_allow(context, Operation::Read, Resource::Topic(&topic.name))
+        })
+    })
 }
 
 async fn serve(
@@ -139,7 +158,7 @@ async fn serve(
         told.entry(place).or_default().acknowledged = Some(settled(said).await);
     }
     if request.share_session_epoch == FINAL_EPOCH {
-        broker.shares().sessions().end(member);
+        broker.shares().sessions().end(context.connection.principal(), member);
         broker.shares().release(member);
     }
     let bytes = told.values().map(|told| told.found.records.len()).sum();

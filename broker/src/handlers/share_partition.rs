@@ -117,7 +117,8 @@ impl<'a> Lookup<'a> {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let key = ShareKey::new(group, topic_id, index);
-        let leader = broker.shares().leader(image, key, partition);
+        let leader =
+            broker.shares().leader(context.connection.principal(), image, key, partition)?;
         *lock_ms = Some(leader.group.load().partition.lock_ms);
         Ok(leader)
     }

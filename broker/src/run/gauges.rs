@@ -80,6 +80,8 @@ impl Gauges for BrokerGauges {
         quotas::collect(broker.quotas(), out);
         broker.authorizer().collect(Instant::now(), out);
         groups::collect(&broker, out);
+        broker.fetch_sessions().collect(out);
+        broker.shares().collect_memory(out);
         broker.shares().lost().collect(out);
         transactions(&broker, out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// Who sends the requests of a connection. PLAINTEXT listeners know nobody by name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     pub kind: Arc<str>,
     pub name: Arc<str>,

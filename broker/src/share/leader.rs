@@ -18,6 +18,7 @@ pub use self::read::{Found, Wanted};
 use self::read::{Pace, Turn};
 use super::coordinator::event::{Question, Refusal};
 use super::key::ShareKey;
+use super::leader_memory::Charge;
 use super::partition::acknowledge::{Ack, AckError};
 use super::partition::{GivenUp, SharePartition};
 use super::persister;
@@ -46,6 +47,7 @@ pub struct ShareLeader {
     turn: Turn,
     /// When the timer rings that is set for this partition.
     armed_ms: AtomicI64,
+    _charge: Charge,
 }
 
 #[derive(Debug)]
@@ -102,6 +104,7 @@ impl ShareLeader {
         epoch: i32,
         group: Arc<ShareGroupConfig>,
         before: Option<&Self>,
+        charge: Charge,
     ) -> Self {
         Self {
             key,
@@ -116,6 +119,7 @@ impl ShareLeader {
             pace: Pace::default(),
             turn: Turn::default(),
             armed_ms: AtomicI64::new(i64::MAX),
+            _charge: charge,
         }
     }
 

@@ -9,19 +9,23 @@ use std::time::Duration;
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
 use super::coordinator::ShareCoordinator;
 use super::dead_letters;
 use super::key::ShareKey;
 use super::leader::{FollowUp, ShareLeader};
+use super::leader_memory::LeaderMemory;
 use super::lost::LostRecords;
 use super::partition::{GivenUp, Reason};
 use super::session::{Member, ShareSessions};
 use crate::broker::{Broker, Clock};
 use crate::config::LiveConfig;
 use crate::coordinator::timer::Timers;
+use crate::metrics::Exposition;
 use crate::replication::Partition;
+use crate::security::Principal;
 
 /// What this broker does for share groups.
 pub struct Shares {
@@ -30,6 +34,7 @@ pub struct Shares {
     config: Arc<LiveConfig>,
     clock: Clock,
     leaders: Mutex<HashMap<ShareKey, Arc<ShareLeader>>>,
+    memory: LeaderMemory,
     timers: Mutex<Timers<ShareKey>>,
     /// Those that have something to load or to write.
     work: Mutex<Vec<Arc<ShareLeader>>>,
@@ -64,10 +69,23 @@ impl Drop for ConnectionGuard {
 
 impl Shares {
     pub fn new(coordinator: ShareCoordinator, config: Arc<LiveConfig>, clock: Clock) -> Self {
-        let sessions = ShareSessions::new(config.load().share.max_sessions);
+        let max_bytes = config.load().fetch.session_cache_max_bytes;
+        let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
         let (leaders, timers, work, dead, lost) = Default::default();
-        let wake = Notify::new();
-        Self { coordinator, sessions, config, clock, leaders, timers, work, dead, lost, wake }
+        let (memory, wake) = (LeaderMemory::new(max_bytes), Notify::new());
+        Self {
+            coordinator,
+            sessions,
+            config,
+            clock,
+            leaders,
+            memory,
+            timers,
+            work,
+            dead,
+            lost,
+            wake,
+        }
     }
 
     pub fn coordinator(&self) -> &ShareCoordinator {
@@ -76,6 +94,12 @@ impl Shares {
 
     pub fn sessions(&self) -> &ShareSessions {
         &self.sessions
+    }
+
+    /// Writes the metrics of the memory for sessions and share partitions.
+    pub fn collect_memory(&self, out: &mut Exposition) {
+        self.sessions.collect(out);
+        self.memory.collect(out);
     }
 
     /// What groups have given up here.
@@ -89,25 +113,36 @@ impl Shares {
     }
 
     /// A partition that this broker leads, as a group uses it. The first who asks has it loaded.
+    ///
+    /// # Errors
+    /// The error of [`LeaderMemory::charge`] if loading the partition would exceed the share of `principal`.
     pub fn leader(
         &self,
+        principal: &Principal,
         image: &MetadataImage,
         key: ShareKey,
         partition: &Arc<Partition>,
-    ) -> Arc<ShareLeader> {
+    ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let mut leaders = self.leaders.lock();
         if let Some(leader) = leaders.get(&key).filter(|leader| !leader.has_ended()) {
-            return Arc::clone(leader);
+            return Ok(Arc::clone(leader));
         }
         let group = Arc::new(self.config.load().share_group(image, &key.group));
         let epoch = partition.leadership().epoch;
         let before = leaders.get(&key).map(Arc::as_ref);
-        let leader =
-            Arc::new(ShareLeader::new(key.clone(), Arc::clone(partition), epoch, group, before));
+        let charge = self.memory.charge(principal, &key, before.is_some())?;
+        let leader = Arc::new(ShareLeader::new(
+            key.clone(),
+            Arc::clone(partition),
+            epoch,
+            group,
+            before,
+            charge,
+        ));
         leaders.insert(key, Arc::clone(&leader));
         drop(leaders);
         self.see_to(&leader);
-        leader
+        Ok(leader)
     }
 
     /// A member has gone: others get what it had.

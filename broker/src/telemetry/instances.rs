@@ -1,6 +1,6 @@
 //! The clients that were heard of, and the last that each has pushed. Pure: time is a parameter.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use protocol_codec::messages::push_telemetry;
 use protocol_codec::{ErrorCode, Uuid};
@@ -8,24 +8,39 @@ use protocol_codec::{ErrorCode, Uuid};
 use super::otlp::{Kind, Samples};
 use super::subscription::Subscription;
 use super::{Client, otlp};
+use crate::fair_cache::{FairCache, Limits};
 use crate::metrics::Exposition;
 
-/// Kafka's number too.
-const CLIENTS_MAX: usize = 16_384;
-
-/// Of all clients' samples together.
-const BYTES_MAX: usize = 64 << 20;
+const LIMITS: Limits = Limits {
+    name: "client_telemetry",
+    // Kafka's limit.
+    entries: 16_384,
+    bytes: 64 << 20,
+    // Each instance has its own timeout, which depends on its push interval.
+    idle_ms: i64::MAX,
+    replaces_own: true,
+    fix: "The metrics of some clients are missing. Subscribe to fewer with kafka-client-metrics.sh.",
+};
 
 /// Of one client's: nobody takes the room of all others.
-const CLIENT_BYTES_MAX: usize = BYTES_MAX / 8;
+const CLIENT_BYTES_MAX: usize = LIMITS.bytes / 8;
 
 /// Who is not heard of for three intervals, and this at least, is gone.
 const FORGOTTEN_AFTER_MS_MIN: i64 = 60_000;
 
-#[derive(Debug, Default)]
+/// The minimum time between two searches for expired instances that new clients trigger.
+const EXPIRY_INTERVAL_MS: i64 = 1_000;
+
+#[derive(Debug)]
 pub struct Instances {
-    by_id: HashMap<Uuid, Instance>,
-    sample_bytes: usize,
+    by_id: FairCache<Uuid, Instance>,
+    next_expiry_ms: i64,
+}
+
+impl Default for Instances {
+    fn default() -> Self {
+        Self { by_id: FairCache::new(LIMITS), next_expiry_ms: 0 }
+    }
 }
 
 #[derive(Debug)]
@@ -36,8 +51,6 @@ struct Instance {
     heard_ms: i64,
     stage: Stage,
     samples: Samples,
-    /// About what they take when they are shown.
-    sample_bytes: usize,
 }
 
 /// What a client has said last. It may not say the same again before its interval is over.
@@ -63,7 +76,7 @@ impl Instances {
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
-        let instance = self.heard(client, subscription, now_ms);
+        let instance = self.heard(client, subscription, now_ms)?;
         match instance.stage {
             Stage::Subscribed { at_ms } | Stage::Pushed { at_ms }
                 if now_ms - at_ms < instance.interval_ms =>
@@ -92,7 +105,7 @@ impl Instances {
         if client.instance_id.is_zero() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let instance = self.heard(client, subscription, now_ms);
+        let instance = self.heard(client, subscription, now_ms)?;
         match instance.stage {
             Stage::Terminated => return Err(ErrorCode::InvalidRequest),
             Stage::Pushed { at_ms }
@@ -115,21 +128,31 @@ impl Instances {
     }
 
     /// Keeps the metrics of a client that was admitted, if there is room for so many bytes.
-    pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize) {
-        let Some(instance) = self.by_id.get_mut(&client.instance_id) else { return };
+    pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
         // Whatever becomes of these, the earlier ones are not true any more.
-        self.sample_bytes -= instance.drop_samples();
-        let room = CLIENT_BYTES_MAX.min(BYTES_MAX - self.sample_bytes);
-        if bytes > room {
+        self.set_samples(client, Samples::default(), 0, now_ms);
+        if bytes > CLIENT_BYTES_MAX {
             tracing::warn!(
-                "the metrics of client {} are not kept: they take {bytes} bytes, and there is room for {room}; \
-                 ask for fewer with kafka-client-metrics.sh",
+                "the metrics of client {} are not kept: they take {bytes} bytes, and there is room for \
+                 {CLIENT_BYTES_MAX}; ask for fewer with kafka-client-metrics.sh",
                 client.id
             );
             return;
         }
-        self.sample_bytes += bytes;
-        (instance.samples, instance.sample_bytes) = (samples, bytes);
+        self.set_samples(client, samples, bytes, now_ms);
+    }
+
+    /// Replaces the samples of a client, unless the cache has no room for `bytes`.
+    fn set_samples(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
+        let (owner, id) = (&client.principal, &client.instance_id);
+        // The stored names are those of the first request, and can be longer than those of `client`.
+        let Some(instance) = self.by_id.get_mut(owner, id, now_ms) else { return };
+        let bytes = bytes + heap_bytes(&instance.client);
+        if self.by_id.resize(owner, id, bytes, now_ms).is_granted
+            && let Some(instance) = self.by_id.get_mut(owner, id, now_ms)
+        {
+            instance.samples = samples;
+        }
     }
 
     pub(super) fn collect(&mut self, now_ms: i64, out: &mut Exposition) {
@@ -137,7 +160,8 @@ impl Instances {
         let help = "Clients that ask for or push metrics of their own.";
         let count = self.by_id.len() as f64;
         out.gauge("kafka_server_client_metrics_instance_count", help, &[], count);
-        for instance in self.by_id.values() {
+        self.by_id.collect(out);
+        for (_, _, instance) in self.by_id.iter() {
             instance.collect(out);
         }
     }
@@ -148,62 +172,64 @@ impl Instances {
         client: &Client,
         subscription: &Subscription,
         now_ms: i64,
-    ) -> &mut Instance {
-        if !self.by_id.contains_key(&client.instance_id) && self.by_id.len() >= CLIENTS_MAX {
-            self.forget(now_ms);
-            self.make_room();
+    ) -> Result<&mut Instance, ErrorCode> {
+        let (owner, id) = (&client.principal, client.instance_id);
+        match self.by_id.owner(&id).map(|known| known == owner) {
+            Some(true) => {}
+            Some(false) => return Err(ErrorCode::InvalidRequest),
+            None => self.register(client, subscription, now_ms)?,
         }
-        let instance = self.by_id.entry(client.instance_id).or_insert_with(|| Instance {
-            client: client.clone(),
-            subscription_id: subscription.id,
-            interval_ms: 0,
-            heard_ms: now_ms,
-            stage: Stage::New,
-            samples: Samples::default(),
-            sample_bytes: 0,
-        });
         if subscription.metrics.is_empty() {
             // It pushes no others in their place: they would stand there for ever.
-            self.sample_bytes -= instance.drop_samples();
+            self.set_samples(client, Samples::default(), 0, now_ms);
         }
+        let instance = self.by_id.get_mut(owner, &id, now_ms).ok_or(ErrorCode::InvalidRequest)?;
         if instance.subscription_id != subscription.id && instance.stage != Stage::Terminated {
             instance.stage = Stage::New;
         }
         instance.subscription_id = subscription.id;
         instance.interval_ms = subscription.interval_ms.into();
         instance.heard_ms = now_ms;
-        instance
+        Ok(instance)
+    }
+
+    /// Adds a new instance. Fails with `THROTTLING_QUOTA_EXCEEDED` if no other instance may be evicted for it.
+    fn register(
+        &mut self,
+        client: &Client,
+        subscription: &Subscription,
+        now_ms: i64,
+    ) -> Result<(), ErrorCode> {
+        if now_ms >= self.next_expiry_ms {
+            self.forget(now_ms);
+        }
+        let instance = Instance {
+            client: client.clone(),
+            subscription_id: subscription.id,
+            interval_ms: 0,
+            heard_ms: now_ms,
+            stage: Stage::New,
+            samples: Samples::default(),
+        };
+        let entry = (client.instance_id, instance);
+        let admission = self.by_id.insert(&client.principal, entry, heap_bytes(client), now_ms);
+        if admission.is_granted { Ok(()) } else { Err(ErrorCode::ThrottlingQuotaExceeded) }
     }
 
     fn forget(&mut self, now_ms: i64) {
-        self.by_id.retain(|_, instance| {
-            let patience_ms = (3 * instance.interval_ms).max(FORGOTTEN_AFTER_MS_MIN);
-            now_ms - instance.heard_ms < patience_ms
+        self.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS;
+        self.by_id.remove_if(|instance| {
+            now_ms - instance.heard_ms >= (3 * instance.interval_ms).max(FORGOTTEN_AFTER_MS_MIN)
         });
-        self.sample_bytes = self.by_id.values().map(|instance| instance.sample_bytes).sum();
-    }
-
-    /// Forgets who was heard of longest ago, if nobody has left.
-    fn make_room(&mut self) {
-        if self.by_id.len() < CLIENTS_MAX {
-            return;
-        }
-        let oldest = self.by_id.iter().min_by_key(|(_, instance)| instance.heard_ms);
-        if let Some(id) = oldest.map(|(id, _)| *id)
-            && let Some(gone) = self.by_id.remove(&id)
-        {
-            self.sample_bytes -= gone.sample_bytes;
-        }
     }
 }
 
-impl Instance {
-    /// Returns how many bytes are free by that.
-    fn drop_samples(&mut self) -> usize {
-        self.samples = Samples::default();
-        std::mem::take(&mut self.sample_bytes)
-    }
+fn heap_bytes(client: &Client) -> usize {
+    let Client { id, software_name, software_version, address, .. } = client;
+    id.len() + software_name.len() + software_version.len() + address.len()
+}
 
+impl Instance {
     fn collect(&self, out: &mut Exposition) {
         let id = self.client.instance_id.to_string();
         for sample in self.samples.iter() {

@@ -6,6 +6,7 @@ use protocol_codec::{ErrorCode, Uuid};
 use super::subscription::Subscription;
 use super::{Client, Telemetry};
 use crate::metrics::Exposition;
+use crate::security::Principal;
 
 /// A message within one.
 fn field(number: u8, message: &[u8]) -> Vec<u8> {
@@ -36,7 +37,15 @@ fn asked_for(metrics: &[&str], id: i32) -> Subscription {
 }
 
 fn client() -> Client {
-    Client { instance_id: Uuid::from_bytes([1; 16]), id: "by-hand".into(), ..Client::default() }
+    Client {
+        principal: Principal::user("alice"),
+        instance_id: Uuid::from_bytes([1; 16]),
+        id: "by-hand".into(),
+        software_name: "".into(),
+        software_version: "".into(),
+        address: String::new(),
+        port: 0,
+    }
 }
 
 fn push(
@@ -99,4 +108,17 @@ fn nothing_is_shown_that_nobody_asks_for() {
     assert_eq!(shown(&telemetry, 1_000), Vec::<String>::new());
     push(&telemetry, &ended, gauges(&[], 3), 2_000).unwrap();
     assert_eq!(shown(&telemetry, 2_000), Vec::<String>::new());
+}
+
+#[test]
+fn another_principal_cannot_evict_or_use_an_instance() {
+    let (telemetry, subscription) = (Telemetry::default(), asked_for(&["*"], 1));
+    push(&telemetry, &subscription, gauges(&[], 3), 0).unwrap();
+    let bob = Client { principal: Principal::user("bob"), ..client() };
+    assert_eq!(telemetry.subscribe(&bob, &subscription, 1), Err(ErrorCode::InvalidRequest));
+    for number in 1..20_000_u128 {
+        let flood = Client { instance_id: Uuid::from_bytes(number.to_be_bytes()), ..bob.clone() };
+        assert_eq!(telemetry.subscribe(&flood, &subscription, 1), Ok(()));
+    }
+    assert_eq!(shown(&telemetry, 2).len(), 3);
 }

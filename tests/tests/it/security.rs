@@ -1,6 +1,7 @@
 //! Who gets in, and what he may do there: TLS, SASL, ACLs and quotas as clients meet them.
 
 mod acls;
+mod caches;
 mod certificates;
 mod clients;
 mod compose;

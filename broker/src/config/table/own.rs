@@ -38,6 +38,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long after a scrub the next one begins: it compares every sealed file with the sum in \
          barnabas-sealed and logs what is damaged. The first one begins an hour after the start, or \
          after this time if it is less. -1: never."),
+    long("barnabas.session.cache.max.bytes").default("268435456").min(1).acted(
+        "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
+         share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly."),
     long("barnabas.shutdown.redirect.ms").default("3000").min(0).acted(
         "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),

@@ -3,12 +3,13 @@
 use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
+use super::read::PartitionRead;
 use crate::broker::Broker;
 use crate::coordinator::owned::owned_str;
 use crate::handlers::absent::absent;
 use crate::replication::Lookup;
 use crate::replication::fetch_session::{
-    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, Key, Wanted, next_epoch,
+    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, Key, Owner, Wanted, next_epoch,
 };
 
 /// From this version on, topics are named by id.
@@ -33,16 +34,18 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
     broker: &'a Broker,
+    owner: Owner<'a>,
     pub(super) kind: Kind,
     session: FetchSession,
 }
 
 /// Finds out what to fetch.
-pub(super) fn open(
-    broker: &Broker,
+pub(super) fn open<'a>(
+    broker: &'a Broker,
+    owner: Owner<'a>,
     version: i16,
     request: Request,
-) -> Result<Opened<'_>, ErrorCode> {
+) -> Result<Opened<'a>, ErrorCode> {
     let by_id = version >= TOPIC_IDS_FROM;
     let sessions = broker.fetch_sessions();
     let is_full = version < SESSIONS_FROM
@@ -50,7 +53,7 @@ pub(super) fn open(
         || request.session_epoch == FINAL_EPOCH;
     if is_full {
         if request.session_id != 0 {
-            sessions.remove(request.session_id);
+            sessions.remove(owner, request.session_id);
         }
         let wants_none = version < SESSIONS_FROM || request.session_epoch == FINAL_EPOCH;
         let mut session = FetchSession::new(by_id);
@@ -60,9 +63,11 @@ pub(super) fn open(
             name_partitions(request, |key, wanted| session.push(key, wanted));
         }
         let kind = if wants_none { Kind::Sessionless } else { Kind::Full };
-        return Ok(Opened { broker, kind, session });
+        return Ok(Opened { broker, owner, kind, session });
     }
-    let mut session = sessions.take(request.session_id, request.session_epoch, by_id)?;
+    let (position, now_ms) =
+        ((request.session_id, request.session_epoch), broker.clock().monotonic_ms());
+    let mut session = sessions.take(owner, position, by_id, now_ms)?;
     for ForgottenTopic { topic, topic_id, partitions } in &request.forgotten_topics_data {
         for partition in partitions {
             session.remove(&key(topic.clone(), *topic_id, *partition));
@@ -72,11 +77,11 @@ pub(super) fn open(
     session.epoch = next_epoch(session.epoch);
     if session.is_empty() {
         // As in Kafka: a session without partitions ends.
-        sessions.remove(session.id);
+        sessions.remove(owner, session.id);
         session.id = 0;
-        return Ok(Opened { broker, kind: Kind::Sessionless, session });
+        return Ok(Opened { broker, owner, kind: Kind::Sessionless, session });
     }
-    Ok(Opened { broker, kind: Kind::Incremental, session })
+    Ok(Opened { broker, owner, kind: Kind::Incremental, session })
 }
 
 /// Looks up the partitions, if they may be others than at the last time.
@@ -125,6 +130,32 @@ impl Opened<'_> {
         &mut self.session
     }
 
+    /// Discards a consumer's session if it has a partition that is denied or has never existed.
+    ///
+    /// Removing only that partition would hide its error, because the client does not name it again. Without a session,
+    /// the client sends full requests, and it gets a new session once all of its partitions are valid.
+    pub(super) fn discard_if_invalid(&mut self, reads: &[PartitionRead]) {
+        if self.owner.is_follower || self.kind == Kind::Sessionless {
+            return;
+        }
+        let is_valid = self.session.entries_mut().zip(reads).all(|(entry, read)| {
+            entry.has_existed |= !matches!(
+                read.error,
+                ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition
+            );
+            entry.has_existed && read.error != ErrorCode::TopicAuthorizationFailed
+        });
+        if is_valid {
+            return;
+        }
+        if self.kind == Kind::Incremental {
+            // The client sees an ordinary eviction: its next request gets FETCH_SESSION_ID_NOT_FOUND.
+            self.broker.fetch_sessions().remove(self.owner, self.session.id);
+        } else {
+            self.kind = Kind::Sessionless;
+        }
+    }
+
     /// The session that there was before this request, 0 for none.
     pub(super) fn session_id(&self) -> i32 {
         if self.kind == Kind::Incremental { self.session.id } else { 0 }
@@ -137,7 +168,11 @@ impl Opened<'_> {
             Kind::Incremental => self.session.id,
             Kind::Full => {
                 let session = std::mem::take(&mut self.session);
-                self.broker.fetch_sessions().create(session, self.broker.clock().monotonic_ms())
+                self.broker.fetch_sessions().create(
+                    self.owner,
+                    session,
+                    self.broker.clock().monotonic_ms(),
+                )
             }
         }
     }
@@ -147,7 +182,11 @@ impl Drop for Opened<'_> {
     fn drop(&mut self) {
         if self.kind == Kind::Incremental {
             let session = std::mem::take(&mut self.session);
-            self.broker.fetch_sessions().put_back(session, self.broker.clock().monotonic_ms());
+            self.broker.fetch_sessions().put_back(
+                self.owner,
+                session,
+                self.broker.clock().monotonic_ms(),
+            );
         }
     }
 }

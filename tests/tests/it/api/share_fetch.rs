@@ -118,7 +118,11 @@ fn the_session_limit_error_waits_for_the_maximum_wait() {
         Node::new().with("group.share.max.size", "1").with("group.share.max.share.sessions", "1");
     let broker = node.start();
     let [mut first, mut waiting] = [(); 2].map(|()| Client::connect(&broker.bootstrap()));
-    let open = |member, max_wait_ms| Request { max_wait_ms, ..fetch("g", member, 0, Uuid::ONE) };
+    let open = |member, max_wait_ms| Request {
+        max_wait_ms,
+        topics: Vec::new(),
+        ..fetch("g", member, 0, Uuid::ONE)
+    };
     assert_eq!(first.call(2, &open("a", 0)).error_code, 0);
     waiting.send(2, &open("b", 600_000));
     assert_eq!(

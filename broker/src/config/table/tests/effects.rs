@@ -108,6 +108,8 @@ const SHOWN: &[(&str, &str, &str)] = &[
      "tests/tests/it/effects/start.rs", "the_first_member_of_a_group_waits_for_others"),
     ("max.incremental.fetch.session.cache.slots",
      "tests/tests/it/effects/start.rs", "a_full_cache_of_sessions_gives_none"),
+    ("barnabas.session.cache.max.bytes",
+     "tests/tests/it/security/caches.rs", "fetch_sessions_are_bounded_in_bytes_and_shared_fairly"),
     ("log.retention.check.interval.ms",
      "tests/tests/it/effects/start.rs", "old_segments_are_looked_for_as_often_as_configured"),
     ("metadata.log.dir",

@@ -51,7 +51,9 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
         "ShareFetch" => caller.ask(version, &fetch),
         "ShareAcknowledge" => {
             // It needs a session; who may not have one is told so below.
-            caller.wait(version, &fetch, |_| true);
+            // A request for only denied or unknown partitions would not open one.
+            let open = share_fetch::Request { topics: Vec::new(), ..fetch };
+            caller.wait(version, &open, |_| true);
             let batch = share_acknowledge::AcknowledgementBatch {
                 acknowledge_types: vec![1],
                 ..Default::default()
