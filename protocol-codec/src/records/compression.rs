@@ -16,6 +16,9 @@
 //! per thread between batches (up to a few MiB, see `scratch`), so that a batch that is like the one before
 //! allocates nothing.
 //!
+//! Windows above 4 MiB share a limit of 256 MiB per process. Once its output exceeds 1 MiB, a decompressor may block until
+//! others are dropped. Never keep one across an `await` or while using another one.
+//!
 //! What is accepted is what Kafka's own consumer can read. Like Kafka, the decompressor ignores bytes after a gzip
 //! stream or an lz4 frame, and up to three bytes after framed snappy; see [`Decompressor::trailing_bytes`].
 
@@ -174,7 +177,14 @@ impl<'a> Decompressor<'a> {
             Stream::Gzip(stream) => stream.fill(&mut self.scratch),
             Stream::Snappy(stream) => stream.fill(&mut self.scratch, room),
             Stream::Lz4(stream) => stream.fill(&mut self.scratch),
-            Stream::Zstd(stream) => stream.fill(&mut self.scratch),
+            Stream::Zstd(stream) => {
+                // zstd touches its window only as output fills it, so a small batch never waits.
+                if self.produced > scratch::KEPT_WINDOW {
+                    let bytes = self.scratch.zstd.as_ref().map_or(0, |context| context.sizeof());
+                    self.scratch.reserve(bytes);
+                }
+                stream.fill(&mut self.scratch)
+            }
         }?;
         if produced > room {
             return Err(DecompressError::TooLarge { limit: self.limit });

@@ -5,6 +5,7 @@ mod caches;
 mod certificates;
 mod clients;
 mod compose;
+mod decompression;
 mod delegation_tokens;
 mod harness;
 mod matrix;

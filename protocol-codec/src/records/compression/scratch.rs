@@ -2,16 +2,45 @@
 //!
 //! A set is taken while a batch is decompressed and given back afterwards. Buffers and contexts that an
 //! unusual batch made large are dropped then, so that they do not stay for ever.
+//!
+//! A batch of a few kilobytes can demand a 128 MiB zstd window, and any number of requests can read it at once. All
+//! large windows of the process therefore share one limit, and a thread waits until its window fits.
 
 use std::cell::Cell;
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use flate2::Decompress;
 use zstd::zstd_safe::{CCtx, DCtx};
 
 /// The largest window that is kept: a batch of raw snappy, or an lz4 block of 1 MiB.
-const KEPT_WINDOW: usize = 1024 * 1024;
+pub(super) const KEPT_WINDOW: usize = 1024 * 1024;
 /// The largest zstd context that is kept: Java's default level needs 2.3 MiB.
 const KEPT_ZSTD: usize = 4 * 1024 * 1024;
+
+/// The total size of the windows above [`KEPT_ZSTD`]. A single larger window is allowed while no other is in use.
+const LARGE_WINDOWS_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The bytes of all [`Reservation`]s, and the signal that one was released.
+static RESERVED: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
+
+/// A part of [`LARGE_WINDOWS_BYTES_MAX`], which is released on drop.
+struct Reservation(usize);
+
+impl Reservation {
+    fn acquire(bytes: usize) -> Self {
+        let is_full = |used: &mut usize| *used > 0 && *used + bytes > LARGE_WINDOWS_BYTES_MAX;
+        let used = RESERVED.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *RESERVED.1.wait_while(used, is_full).unwrap_or_else(PoisonError::into_inner) += bytes;
+        Self(bytes)
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        *RESERVED.0.lock().unwrap_or_else(PoisonError::into_inner) -= self.0;
+        RESERVED.1.notify_all();
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Scratch {
@@ -20,9 +49,20 @@ pub(super) struct Scratch {
     pub(super) inflate: Option<Decompress>,
     pub(super) zstd: Option<DCtx<'static>>,
     pub(super) zstd_compress: Option<CCtx<'static>>,
+    reservation: Option<Reservation>,
 }
 
 impl Scratch {
+    /// Blocks until a window of `bytes` may be used. This may discard the contents of `window`.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        if bytes > self.reservation.as_ref().map_or(KEPT_ZSTD, |held| held.0) {
+            // A waiting thread holds nothing, so threads cannot deadlock.
+            self.window = Vec::new();
+            self.reservation = None;
+            self.reservation = Some(Reservation::acquire(bytes));
+        }
+    }
+
     /// The first `len` bytes of the window, which grows if it must.
     pub(super) fn window_of(window: &mut Vec<u8>, len: usize) -> &mut [u8] {
         if window.len() < len {
@@ -52,6 +92,7 @@ pub(super) fn give_back(mut scratch: Scratch) {
     if scratch.zstd_compress.as_ref().is_some_and(|context| context.sizeof() > KEPT_ZSTD) {
         scratch.zstd_compress = None;
     }
+    scratch.reservation = None;
     // While the thread ends there is nothing to give back to.
     let _ = KEPT.try_with(|kept| kept.set(Some(scratch)));
 }

@@ -50,6 +50,7 @@ impl<'a> Stream<'a> {
                 // The caller turns more than there is room for into the right error.
                 return Ok(declared);
             }
+            scratch.reserve(declared);
             let window = Scratch::window_of(&mut scratch.window, declared);
             let written = snap::raw::Decoder::new()
                 .decompress(frame, window)
