@@ -172,7 +172,7 @@ impl Filter {
         if verdict.discard_records && !verdict.retain_empty {
             return Ok(done);
         }
-        let records = match batch.plain_records(rules.decompressed_bytes_max) {
+        let records = match bounded_records(batch, rules.decompressed_bytes_max) {
             Err(DecompressError::TooLarge { .. }) => {
                 self.has_passed_over |= !verdict.discard_records;
                 done.left = if verdict.discard_records { empty(header, out) } else { Left::Whole };
@@ -308,6 +308,19 @@ impl Filter {
         };
         finish(new, start, out).ok_or(FilterError::TooLarge)
     }
+}
+
+/// Returns the records of a batch, unless they or the filter's notes about them would take more than `limit` bytes.
+/// A note is several times as large as an empty record.
+pub(super) fn bounded_records<'a>(
+    batch: &BatchView<'a>,
+    limit: usize,
+) -> Result<PlainRecords<'a>, DecompressError> {
+    let count = usize::try_from(batch.header().records_count).unwrap_or(0);
+    if count > limit / size_of::<Kept>() {
+        return Err(DecompressError::TooLarge { limit });
+    }
+    batch.plain_records(limit)
 }
 
 /// Decides over the batch as a whole, and takes it over into the transactions.

@@ -7,7 +7,7 @@ use protocol_codec::records::BatchView;
 use protocol_codec::records::compression::DecompressError;
 
 use super::clean::{CleanError, Cleaning, DECOMPRESSED_BYTES_MAX, Work};
-use super::filter::{FilterError, control_kind};
+use super::filter::{FilterError, bounded_records, control_kind};
 use super::offset_map::OffsetMap;
 use super::reader::{BatchReader, Step};
 use crate::segment::Segment;
@@ -126,7 +126,7 @@ fn map_records(
     start_offset: i64,
 ) -> Result<bool, FilterError> {
     let header = batch.header();
-    let records = match batch.plain_records(DECOMPRESSED_BYTES_MAX) {
+    let records = match bounded_records(batch, DECOMPRESSED_BYTES_MAX) {
         Err(DecompressError::TooLarge { .. }) => {
             map.pass_over();
             return Ok(false);

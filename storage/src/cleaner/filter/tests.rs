@@ -344,6 +344,16 @@ fn a_batch_that_unpacks_to_too_much_stays_as_it_is() {
 }
 
 #[test]
+fn a_batch_with_too_many_records_is_kept_unchanged() {
+    let records = vec![("a", Some("1")); 30_000];
+    let original = batch(builder().compression(Compression::Zstd, None), &records);
+    assert!(BatchView::read(&original).unwrap().plain_records(1 << 20).is_ok());
+    let mut bench = Bench::new(&[("a", 50_000)], 60_000);
+    let (done, out) = bench.run(&original);
+    assert_eq!((done.left, out), (Left::Whole, original));
+}
+
+#[test]
 fn behind_a_batch_that_was_not_looked_into_tombstones_stay() {
     let tombstone = batch(builder().base_offset(200), &[("a", None)]);
     let mut bench = Bench::new(&[("a", 200)], 300);
