@@ -21,6 +21,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use self::instances::Instances;
 use self::subscription::Subscription;
+use crate::blocking;
 use crate::context::RequestContext;
 use crate::metrics::Exposition;
 use crate::security::Principal;
@@ -108,8 +109,10 @@ impl Telemetry {
         if request.metrics.is_empty() || subscription.metrics.is_empty() {
             return Ok(());
         }
-        let unpacked = unpack(compression, &request.metrics, bytes_max * UNPACKED_FACTOR);
-        let samples = unpacked.and_then(|bytes| otlp::read(&bytes).ok());
+        let samples = blocking::allow_heavy(|| {
+            let unpacked = unpack(compression, &request.metrics, bytes_max * UNPACKED_FACTOR)?;
+            otlp::read(&unpacked).ok()
+        });
         let samples = samples.ok_or(ErrorCode::InvalidRecord)?;
         let bytes = samples.size() + samples.len() * client.size();
         self.0.lock().keep(client, samples, bytes, now_ms);

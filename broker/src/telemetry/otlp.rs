@@ -14,6 +14,10 @@ const SAMPLES_MAX: usize = 10_000;
 /// beside every number at `/metrics`.
 const LABELS_MAX: usize = 100;
 
+/// The number of labels of all samples at which decoding stops. A label takes 8 bytes in a message and about 100 in
+/// memory. Samples with this many labels exceed the size that is kept for a client.
+const ALL_LABELS_MAX: usize = 150_000;
+
 /// What Kafka's names begin with; it would say nothing here.
 const PREFIX: &str = "org.apache.kafka.";
 
@@ -83,14 +87,14 @@ type Malformed = &'static str;
 
 /// The numbers of a `MetricsData`.
 pub fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
-    let mut samples = Samples::default();
+    let (mut samples, mut label_count) = (Samples::default(), 0);
     for resource_metrics in messages(bytes, 1) {
         let resource_metrics = resource_metrics?;
         let client = first(resource_metrics, 1)?.map(|resource| labels(resource, 1)).transpose()?;
         let client = Arc::new(client.unwrap_or_default());
         for scope_metrics in messages(resource_metrics, 2) {
             for metric in messages(scope_metrics?, 2) {
-                read_metric(metric?, &client, &mut samples.0)?;
+                read_metric(metric?, &client, &mut samples.0, &mut label_count)?;
             }
         }
     }
@@ -101,6 +105,7 @@ fn read_metric(
     metric: &[u8],
     client: &Arc<Labels>,
     samples: &mut Vec<Sample>,
+    label_count: &mut usize,
 ) -> Result<(), Malformed> {
     const GAUGE: u64 = 5;
     const SUM: u64 = 7;
@@ -112,10 +117,11 @@ fn read_metric(
         for point in messages(data, 1) {
             let point = point?;
             let Some(value) = value(point)? else { continue };
-            if samples.len() == SAMPLES_MAX {
+            if samples.len() == SAMPLES_MAX || *label_count >= ALL_LABELS_MAX {
                 return Ok(());
             }
             let (name, client, labels) = (name.clone(), client.clone(), labels(point, 7)?);
+            *label_count += client.len() + labels.len();
             samples.push(Sample { name, kind, client, labels, value });
         }
     }

@@ -87,6 +87,12 @@ fn a_client_says_so_much_of_itself_and_no_more() {
 }
 
 #[test]
+fn decoding_stops_at_the_label_limit() {
+    let labels: Vec<u8> = (0..100).flat_map(|n| attribute(&format!("a{n}"), "x")).collect();
+    assert_eq!(super::otlp::read(&gauges(&labels, 5_000)).unwrap().len(), 1_500);
+}
+
+#[test]
 fn a_label_is_never_one_of_prometheus_own() {
     let telemetry = Telemetry::default();
     let attributes = [attribute("__name__", "up"), attribute("_9", "x"), attribute("", "y")];
