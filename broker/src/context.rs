@@ -1,10 +1,10 @@
 //! What a handler knows of the request it answers, besides the request itself.
 
 use std::any::Any;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
@@ -44,6 +44,8 @@ pub struct ConnectionInfo {
     pub protocol: SecurityProtocol,
     /// When the connection was accepted.
     pub opened: Instant,
+    /// See [`ConnectionInfo::is_internal`].
+    is_internal: bool,
     /// Set once, by who has made sure of it.
     principal: OnceLock<Principal>,
     /// `None`: the listener has no SASL.
@@ -88,6 +90,30 @@ pub struct ListenerInfo {
 }
 
 impl RequestContext {
+    /// Returns the context for a request that the broker creates and handles itself, without a network connection.
+    pub(crate) fn internal(api_key: ApiKey, api_version: i16) -> Self {
+        let protocol = SecurityProtocol::Plaintext;
+        let listener = ListenerInfo { name: "".into(), kind: ListenerKind::Broker, protocol };
+        let mut connection = ConnectionInfo::new(0, &listener, (Ipv4Addr::LOCALHOST, 0).into());
+        connection.is_internal = true;
+        Self {
+            api_key,
+            api_version,
+            correlation_id: 0,
+            client_id: None,
+            connection: Arc::new(connection),
+            received: Instant::now(),
+            answer_bytes_max: usize::MAX,
+        }
+    }
+
+    /// Returns the time from the receipt of the request to the end of the client's SASL session (KIP-368), or
+    /// `Duration::MAX` if the session does not expire. A fetch must not wait longer than this.
+    pub fn session_time(&self) -> Duration {
+        let ends_at = self.connection.exchange().and_then(|exchange| exchange.lock().ends_at());
+        ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(self.received))
+    }
+
     /// The client id, empty if there was none.
     pub fn client_id(&self) -> StrBytes {
         self.client_id.clone().unwrap_or_default()
@@ -104,6 +130,7 @@ impl ConnectionInfo {
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
             protocol: at.protocol,
             opened: Instant::now(),
+            is_internal: false,
             principal: OnceLock::new(),
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),
@@ -112,6 +139,11 @@ impl ConnectionInfo {
             client: OnceLock::new(),
             kept: OnceLock::new(),
         }
+    }
+
+    /// Returns whether the broker itself is the sender. This is never true for a network connection.
+    pub fn is_internal(&self) -> bool {
+        self.is_internal
     }
 
     /// Who sends the requests. `User:ANONYMOUS` as long as nobody has authenticated.

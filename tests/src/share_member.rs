@@ -94,6 +94,17 @@ impl ShareMember {
         self.client.call(2, &self.request)
     }
 
+    /// Sends a fetch that waits for records for longer than any test runs.
+    pub fn start_waiting(&mut self) {
+        self.client.send(2, &Request { max_wait_ms: 600_000, ..self.request.clone() });
+    }
+
+    /// Returns the response to [`ShareMember::start_waiting`], or `None` if the broker closes the connection.
+    #[must_use]
+    pub fn finish_waiting(&mut self) -> Option<Response> {
+        self.client.receive::<Request>(2)
+    }
+
     /// Fetches until it gets records.
     ///
     /// # Panics

@@ -67,9 +67,9 @@ impl Answer for FetchAnswer {
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> FetchAnswer {
     let limits = Limits::of(broker, context, &request);
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let max_wait = max_wait.min(session_time(context));
-    let is_broker = limits.reader.says_broker()
-        && broker.allows(context, Operation::ClusterAction, Resource::Cluster);
+    let max_wait = max_wait.min(context.session_time());
+    let may_replicate = || broker.allows(context, Operation::ClusterAction, Resource::Cluster);
+    let is_broker = limits.reader.says_broker() && may_replicate();
     let may_read = |topic: Option<&str>| match topic {
         _ if limits.reader.says_broker() => is_broker,
         Some(topic) => broker.allows(context, Operation::Read, Resource::Topic(topic)),
@@ -90,7 +90,11 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         session::resolve(broker, opened.session());
         follower.note(opened.session());
     }
-    let reads = read_until_enough(broker, opened.session(), &limits, &may_read, max_wait).await;
+    let mut reads = read_until_enough(broker, opened.session(), &limits, &may_read, max_wait).await;
+    // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
+    if is_broker && !may_replicate() {
+        reads = read_all(opened.session(), &limits, &|_| false).0;
+    }
     opened.discard_if_invalid(&reads);
     if let Reader::Follower(follower) = limits.reader {
         follower.note_served(broker, opened.session(), &reads);
@@ -142,12 +146,6 @@ fn withhold(
     let response =
         Response { throttle_time_ms, session_id: opened.session_id(), ..Response::default() };
     Some(FetchAnswer { response, ..FetchAnswer::default() })
-}
-
-/// How long the client is still known without authenticating again. What comes later is not for him.
-fn session_time(context: &RequestContext) -> Duration {
-    let ends_at = context.connection.exchange().and_then(|exchange| exchange.lock().ends_at());
-    ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(context.received))
 }
 
 async fn read_until_enough(

@@ -5,6 +5,7 @@ use protocol_codec::messages::join_group::{Request, Response};
 
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::coordinator::owned::owned_str;
 use crate::group::event::Client;
 use crate::security::{Operation, Resource};
 
@@ -12,15 +13,24 @@ use crate::security::{Operation, Resource};
 const NO_PROTOCOL_SINCE: i16 = 7;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let group = Resource::Group(&request.group_id);
-    if !broker.allows(context, Operation::Read, group) {
-        let error_code = group.denied().into();
-        let protocol_name = (context.api_version < NO_PROTOCOL_SINCE).then(StrBytes::default);
-        return Response { error_code, protocol_name, ..Default::default() };
+    if let Some(denied) = denial(broker, context, &request.group_id) {
+        return denied;
     }
+    let group_id = owned_str(&request.group_id);
     let client = Client { id: context.client_id(), host: context.connection.client_host() };
     let suffix = random_suffix();
-    broker.groups().join_group(context.api_version, client, suffix, request).await
+    let response = broker.groups().join_group(context.api_version, client, suffix, request).await;
+    // A rebalance can take minutes, and the leader's response contains the metadata of all members.
+    denial(broker, context, &group_id).unwrap_or(response)
+}
+
+/// Returns the error response if the client may not read the group.
+fn denial(broker: &Broker, context: &RequestContext, group_id: &str) -> Option<Response> {
+    let group = Resource::Group(group_id);
+    (!broker.allows(context, Operation::Read, group)).then(|| {
+        let protocol_name = (context.api_version < NO_PROTOCOL_SINCE).then(StrBytes::default);
+        Response { error_code: group.denied().into(), protocol_name, ..Default::default() }
+    })
 }
 
 /// A random UUID in its usual text form, which makes the id of a new member unique.

@@ -150,9 +150,13 @@ async fn serve(
     }
     let said = take_down(&mut lookup, request, member);
     let mut told: BTreeMap<Place, Told> = BTreeMap::new();
+    let mut error = ErrorCode::None;
     // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
     if !places.all.is_empty() && request.max_records != 0 && request.max_bytes != 0 {
-        told = fetch(&mut lookup, request, member, &places.all).await;
+        match fetch(&mut lookup, request, member, &places.all).await {
+            Ok(fetched) => told = fetched,
+            Err(denied) => error = denied,
+        }
     }
     for (place, said) in said {
         told.entry(place).or_default().acknowledged = Some(settled(said).await);
@@ -162,7 +166,7 @@ async fn serve(
         broker.shares().release(member);
     }
     let bytes = told.values().map(|told| told.found.records.len()).sum();
-    Fetched(respond(&lookup, member, told), bytes)
+    Fetched(Response { error_code: error.into(), ..respond(&lookup, member, told) }, bytes)
 }
 
 type Said = Vec<(Place, Result<Option<Settled>, AckFailure>)>;
@@ -183,20 +187,21 @@ fn take_down(lookup: &mut Lookup<'_>, request: &Request, member: &Member) -> Sai
     said
 }
 
-/// Fetches, waiting for as much as the member asks for.
+/// Fetches, waiting for as much as the member asks for. Fails if the member loses its access while it waits.
 async fn fetch(
     lookup: &mut Lookup<'_>,
     request: &Request,
     member: &Member,
     places: &[Place],
-) -> BTreeMap<Place, Told> {
-    let max_wait = max_wait(request);
+) -> Result<BTreeMap<Place, Told>, ErrorCode> {
+    let session_time = lookup.context.session_time();
+    let max_wait = max_wait(request).min(session_time);
     let deadline = Instant::now() + max_wait;
     if let Some(told) = enough(lookup, request, member, places) {
-        return told;
+        return Ok(told);
     }
     if max_wait.is_zero() {
-        return look(lookup, request, member, places);
+        return Ok(look(lookup, request, member, places));
     }
     // Registering comes before looking.
     let waiter = Arc::new(Notify::new());
@@ -207,13 +212,18 @@ async fn fetch(
     }
     loop {
         if let Some(told) = enough(lookup, request, member, places) {
-            return told;
+            return Ok(told);
         }
-        if tokio::time::timeout_at(deadline, waiter.notified()).await.is_err() {
+        let timed_out = tokio::time::timeout_at(deadline, waiter.notified()).await.is_err();
+        lookup.reauthorize(&member.group)?;
+        if lookup.context.received.elapsed() >= session_time {
+            // The client must authenticate again before it acquires more records.
+            return Ok(BTreeMap::new());
+        }
+        if timed_out {
             // As much as there is.
-            return look(lookup, request, member, places);
+            return Ok(look(lookup, request, member, places));
         }
-        lookup.image = lookup.broker.image();
     }
 }
 

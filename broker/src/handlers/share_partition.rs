@@ -87,13 +87,43 @@ pub struct Lookup<'a> {
     pub image: Arc<MetadataImage>,
     /// Of the topics that were asked about.
     may_read: HashMap<Uuid, bool>,
+    /// Whether [`Lookup::reauthorize`] has checked the group since `image` was loaded.
+    may_read_group: bool,
     /// How long the group's members keep records, once one of its partitions was looked up.
     lock_ms: Option<i64>,
 }
 
 impl<'a> Lookup<'a> {
     pub fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
-        Self { broker, context, image: broker.image(), may_read: HashMap::new(), lock_ms: None }
+        let (image, may_read) = (broker.image(), HashMap::new());
+        Self { broker, context, image, may_read, may_read_group: false, lock_ms: None }
+    }
+
+    /// Loads the current metadata after a wait, and discards the authorization results if it has changed.
+    ///
+    /// This must precede the acquisition of records, because an acquisition raises their delivery count even if the
+    /// response is never sent.
+    ///
+    /// # Errors
+    /// `GroupAuthorizationFailed` if the client may no longer read the group, or its credential was revoked. In the
+    /// second case the connection is closed instead of receiving the response.
+    pub fn reauthorize(&mut self, group: &str) -> Result<(), ErrorCode> {
+        let (broker, group) = (self.broker, Resource::Group(group));
+        let connection = &self.context.connection;
+        let confirmed = broker.authenticator().confirm(connection, || broker.clock().wall_ms());
+        confirmed.map_err(|_| group.denied())?;
+        // The authorizer applies a change before its image is published.
+        let image = broker.image();
+        if !Arc::ptr_eq(&image, &self.image) {
+            self.image = image;
+            self.may_read.clear();
+            self.may_read_group = false;
+        }
+        if !self.may_read_group && !broker.allows(self.context, Operation::Read, group) {
+            return Err(group.denied());
+        }
+        self.may_read_group = true;
+        Ok(())
     }
 
     /// The partition as the group uses it, if it is led here.
@@ -103,7 +133,7 @@ impl<'a> Lookup<'a> {
         place: Place,
     ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let (topic_id, index) = place;
-        let Self { broker, context, image, may_read, lock_ms } = self;
+        let Self { broker, context, image, may_read, lock_ms, .. } = self;
         let topic = image.topics.by_id(&topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let resource = Resource::Topic(&topic.name);
         let asked = may_read.entry(topic_id);

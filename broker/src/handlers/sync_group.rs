@@ -4,7 +4,16 @@ use protocol_codec::messages::sync_group::{Request, Response};
 
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::coordinator::owned::owned_str;
+use crate::security::{Operation, Resource};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    broker.groups().sync_group(context.api_version, request).await
+    let group_id = owned_str(&request.group_id);
+    let response = broker.groups().sync_group(context.api_version, request).await;
+    // The dispatcher authorized the request before it waited for the leader's assignment.
+    let group = Resource::Group(&group_id);
+    if !broker.allows(context, Operation::Read, group) {
+        return Response { error_code: group.denied().into(), ..Default::default() };
+    }
+    response
 }

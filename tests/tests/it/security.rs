@@ -14,6 +14,7 @@ mod oauth;
 mod page;
 mod principals;
 mod quotas;
+mod revocation;
 mod sasl;
 mod secrets;
 mod tls;
