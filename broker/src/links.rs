@@ -1,14 +1,22 @@
 //! The connections by which coordinators and the leaders of partitions speak to each other: one to each
 //! broker, made when it is first needed and kept.
+//!
+//! A broker never connects to itself. A single node has no credentials for its own listener, so callers handle the
+//! local case in-process.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use protocol_codec::messages::Request;
+use protocol_codec::messages::{Request, produce};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::client::{Address, Client, ClientConfig};
+use crate::{handlers, watchdog};
+
+/// The last version of Produce that identifies topics by name.
+const PRODUCE_VERSION: i16 = 12;
 
 /// A partition, by topic and number.
 pub type Place = (StrBytes, i32);
@@ -41,8 +49,33 @@ pub async fn ask_leader<R: Request>(
     })
 }
 
-/// The connection to a broker, to where it is registered now.
+/// Writes the broker's own records to one partition, whose leader may be this broker.
+///
+/// # Errors
+/// Returns a retriable error if the leader is unreachable or its disk hangs. The records may have been written.
+pub async fn produce_to_leader(
+    broker: &Arc<Broker>,
+    leader: i32,
+    place: Place,
+    request: produce::Request,
+) -> Result<produce::Response, ErrorCode> {
+    if leader != broker.node_id() {
+        return ask_leader(broker, leader, &[place], PRODUCE_VERSION, &request).await;
+    }
+    let broker = Arc::clone(broker);
+    let append =
+        async move { handlers::produce::handle_internal(&broker, PRODUCE_VERSION, request).await };
+    match watchdog::spawn(append).await {
+        Ok(response) => response.ok_or(ErrorCode::KafkaStorageError),
+        Err(_) => Err(ErrorCode::UnknownServerError),
+    }
+}
+
+/// Returns the connection to another broker's registered address. Returns `None` for this broker.
 pub(crate) fn link(broker: &Broker, id: i32) -> Option<Client> {
+    if id == broker.node_id() {
+        return None;
+    }
     let listener = broker.config().listeners.inter_broker.clone();
     let image = broker.image();
     let endpoint = image.brokers.get(id)?.endpoint(&listener)?;

@@ -128,6 +128,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     ProduceAnswer { response, acks }
 }
 
+/// Handles a request that this broker has created itself. No ACL applies; all other checks do.
+pub async fn handle_internal(broker: &Broker, version: i16, request: Request) -> Response {
+    let context = RequestContext::internal(ApiKey::Produce, version);
+    handle(broker, &context, request).await.response
+}
+
 /// Whether a batch belongs to a transaction. What cannot be read is refused later.
 fn has_transactional(request: &Request) -> bool {
     let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -215,7 +221,8 @@ impl<'a> Produce<'a> {
     }
 
     fn may_write(&self, topic: &str) -> bool {
-        self.broker.allows(self.context, Operation::Write, Resource::Topic(topic))
+        self.context.connection.is_internal()
+            || self.broker.allows(self.context, Operation::Write, Resource::Topic(topic))
     }
 
     /// Whether he may not write to a topic that has no replica here, if there is one: he does not learn then

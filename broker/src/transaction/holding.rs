@@ -9,6 +9,8 @@ pub mod readers;
 
 use protocol_codec::messages::{describe_transactions, list_transactions};
 
+use super::TransactionCoordinator;
+use super::view::Filter;
 use crate::broker::Broker;
 use crate::client::Client;
 use crate::links::link;
@@ -27,23 +29,40 @@ impl HeldBack {
 }
 
 /// The coordinators of all transactions: any of them may have a producer's.
-fn coordinators(broker: &Broker) -> Vec<Client> {
+struct Coordinators {
+    local: TransactionCoordinator,
+    remote: Vec<Client>,
+}
+
+fn coordinators(broker: &Broker) -> Coordinators {
     let image = broker.image();
-    image.brokers.unfenced().filter_map(|one| link(broker, one.id)).collect()
+    let remote = image.brokers.unfenced().filter_map(|one| link(broker, one.id)).collect();
+    Coordinators { local: broker.transactions().clone(), remote }
 }
 
 /// The transaction of a producer, as its coordinator describes it.
 async fn transaction_of(
-    coordinators: &[Client],
+    coordinators: &Coordinators,
     producer_id: i64,
 ) -> Option<describe_transactions::TransactionState> {
-    for client in coordinators {
-        let found = ask(client, producer_id).await;
+    let mut found = find_locally(&coordinators.local, producer_id).await;
+    for client in &coordinators.remote {
         if found.is_some() {
-            return found;
+            break;
         }
+        found = ask(client, producer_id).await;
     }
-    None
+    found
+}
+
+async fn find_locally(
+    coordinator: &TransactionCoordinator,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let filter =
+        Filter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1, pattern: None };
+    let listed = coordinator.list(filter).await.ok()?.pop()?;
+    coordinator.describe(vec![listed.transactional_id]).await.pop()
 }
 
 async fn ask(client: &Client, producer_id: i64) -> Option<describe_transactions::TransactionState> {

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use protocol_codec::StrBytes;
 
-use super::{coordinators, seconds_left, transaction_of};
+use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::broker::Broker;
-use crate::client::Client;
 use crate::coordinator::owned::owned_str;
 
 /// A group waits for a moment whenever another process takes over: that is nothing to tell of.
@@ -77,7 +76,7 @@ struct Waits {
 }
 
 impl Waits {
-    async fn explain(self, coordinators: Vec<Client>) {
+    async fn explain(self, coordinators: Coordinators) {
         let Self { group, offset, producer_id, now_ms, grace_ms } = self;
         let Some(open) = transaction_of(&coordinators, producer_id).await else {
             return tracing::warn!(

@@ -13,9 +13,8 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_transactions::TransactionState;
 use storage::TopicPartition;
 
-use super::{coordinators, seconds_left, transaction_of};
+use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::broker::Broker;
-use crate::client::Client;
 use crate::coordinator::owned::owned_str;
 use crate::replication::Partition;
 
@@ -171,7 +170,7 @@ struct Waits {
     now_ms: i64,
     grace_ms: i64,
     standing: Standing,
-    coordinators: Vec<Client>,
+    coordinators: Coordinators,
 }
 
 impl Waits {
