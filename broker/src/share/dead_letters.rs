@@ -1,44 +1,78 @@
 //! Dead letters (KIP-1191): what a share group has given up is written to its dead-letter topic, one record for
 //! each, with where it came from; the record itself only if the group's settings say so.
 //!
-//! Whoever writes there does it as this broker. So the topic must have agreed, and bear the configured prefix: a
-//! group's settings alone make no topic grow.
+//! The broker writes the records with its own authority. The topic must therefore opt in and have the configured
+//! prefix, and the principal that configures it needs `Write` on it (`handlers/alter_configs.rs`).
+//!
+//! Each range of records has its own task. A waiting task holds no record data; see [`CopyLimits`].
 
+mod batch;
+
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use controller::command::{Command, CreateTopics, NewTopic};
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::produce;
-use protocol_codec::records::compression::decompress;
-use protocol_codec::records::{
-    BatchBuilder, Compression, Header, RecordIter, RecordView, split_batches,
-};
 use protocol_codec::wire::Records;
 use protocol_codec::{ErrorCode, StrBytes};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
+use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
-use super::partition::{GivenUp, Reason};
+use super::partition::GivenUp;
 use super::persister::PATIENCE;
 use crate::broker::Broker;
-use crate::links::ask_leader;
+use crate::links::produce_to_leader;
+use crate::{blocking, watchdog};
 
 /// The topic's own word that groups may write to it.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 
-/// The last version by which topics have names.
-const PRODUCE_VERSION: i16 = 12;
-
 /// Dead letters that are written together.
 const TOGETHER: i64 = 100;
 
-/// One batch of the source, unpacked.
-const BATCH_BYTES_MAX: usize = 64 << 20;
+/// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
+const BATCH_BYTES_MAX: u32 = 64 << 20;
+
+/// The total size of the batches that are being built or written.
+const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 
 /// Before a letter is tried again: the first pause ...
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// ... which doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
+#[derive(Debug)]
+pub struct CopyLimits {
+    /// Allows one task at a time to read and decompress source batches.
+    copying: Semaphore,
+    in_flight_bytes: Semaphore,
+}
+
+impl Default for CopyLimits {
+    fn default() -> Self {
+        Self { copying: Semaphore::new(1), in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX) }
+    }
+}
+
+/// The partition of a dead-letter topic that receives the records of one source partition.
+struct Destination {
+    index: i32,
+    leader: i32,
+    is_compacted: bool,
+    batch_bytes_max: u32,
+}
+
+/// The outcome of one successful write.
+struct Written {
+    /// The source offset of the last record.
+    last: i64,
+    omitted: Vec<(i64, Omission)>,
+}
 
 /// What a letter has of its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +103,7 @@ enum Lost {
 
 /// Writes dead letters. The records stay open for as long as their topic is away, and are done with when it has them
 /// or will never take them.
-pub async fn bury(broker: &Broker, leader: &ShareLeader, given_up: &GivenUp) {
+pub async fn bury(broker: &Arc<Broker>, leader: &Arc<ShareLeader>, given_up: &GivenUp) {
     let (mut first, mut together) = (given_up.first, TOGETHER);
     let source = leader.partition.topic_partition();
     while first <= given_up.last {
@@ -84,10 +118,15 @@ pub async fn bury(broker: &Broker, leader: &ShareLeader, given_up: &GivenUp) {
                 continue;
             }
             buried = bury_some(broker, leader, &part, Content::HeadersOnly).await;
+            if let Ok(written) = &mut buried {
+                written.omitted.push((first, Omission::RecordTooLarge));
+            }
         }
         match buried {
-            Ok(()) => {
-                broker.shares().lost().buried(&leader.key.group, &source.topic, last - first + 1)
+            Ok(Written { last, omitted }) => {
+                broker.shares().lost().buried(&leader.key.group, &source.topic, last - first + 1);
+                report_omitted(broker, leader, &omitted);
+                first = last + 1;
             }
             Err(Lost::Deposed) => return,
             Err(lost) => {
@@ -98,31 +137,33 @@ pub async fn bury(broker: &Broker, leader: &ShareLeader, given_up: &GivenUp) {
                 break;
             }
         }
-        first = last + 1;
     }
     leader.buried(given_up);
 }
 
+fn report_omitted(broker: &Broker, leader: &ShareLeader, omitted: &[(i64, Omission)]) {
+    let Some((offset, omission)) = omitted.first() else { return };
+    let (group, partition) = (&leader.key.group, leader.partition.topic_partition());
+    broker.shares().lost().omitted(group, &partition.topic, omitted.len());
+    tracing::warn!(
+        %group, %partition, offset, records = omitted.len(),
+        "Wrote dead-letter records without a copy of the source record: {omission}"
+    );
+}
+
 async fn bury_some(
-    broker: &Broker,
-    leader: &ShareLeader,
+    broker: &Arc<Broker>,
+    leader: &Arc<ShareLeader>,
     given_up: &GivenUp,
     content: Content,
-) -> Result<(), Lost> {
+) -> Result<Written, Lost> {
     let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
     while leader.serves() && broker.image().topics.by_id(&leader.key.topic_id).is_some() {
         // An operator may name another topic meanwhile, or none.
         let group = leader.group.load_full();
         let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
-        let content = if group.copies_dead_letters { content } else { Content::HeadersOnly };
-        let error = match write(
-            broker,
-            leader,
-            topic,
-            &letters(broker, leader, given_up, content, wants_keys(broker, topic)),
-        )
-        .await
-        {
+        let copies = group.copies_dead_letters && content == Content::WithCopy;
+        let error = match write(broker, leader, topic, *given_up, copies).await {
             Err(Lost::Refused(error)) if error.is_retriable() => error,
             done => return done,
         };
@@ -139,12 +180,63 @@ async fn bury_some(
     Err(Lost::Deposed)
 }
 
+/// Makes one attempt to write the dead-letter records for the first offsets of `range`.
 async fn write(
+    broker: &Arc<Broker>,
+    from: &Arc<ShareLeader>,
+    topic: &str,
+    range: GivenUp,
+    copies: bool,
+) -> Result<Written, Lost> {
+    let to = destination(broker, from, topic).await?;
+    let (batch, _memory) = build_batch(broker, from, range, &to, copies).await?;
+    let DeadLetterBatch { bytes, last, omitted } = batch;
+    send(broker, topic, &to, bytes).await.map_err(Lost::Refused)?;
+    Ok(Written { last, omitted })
+}
+
+/// Waits for memory and builds a batch. The returned permit accounts for the batch until it is written.
+async fn build_batch<'a>(
+    broker: &'a Broker,
+    from: &Arc<ShareLeader>,
+    range: GivenUp,
+    to: &Destination,
+    copies: bool,
+) -> Result<(DeadLetterBatch, SemaphorePermit<'a>), Lost> {
+    let limits = broker.shares().copy_limits();
+    // Only one task of each share partition waits for the shared limits, so the partitions take turns.
+    let _first_of_partition = from.dead_letter_queue.lock().await;
+    // The semaphores are never closed.
+    let _copying = if copies { limits.copying.acquire().await.ok() } else { None };
+    let memory = limits.in_flight_bytes.acquire_many(to.batch_bytes_max).await;
+    let mut memory = memory.map_err(|_| Lost::Deposed)?;
+    if !from.serves() {
+        return Err(Lost::Deposed);
+    }
+    let format = Format {
+        copies,
+        needs_keys: to.is_compacted,
+        bytes_max: memory.num_permits(),
+        timestamp_ms: broker.clock().wall_ms(),
+    };
+    let leader = Arc::clone(from);
+    // The permits stay with this task, so a hung disk does not stop the partitions on other disks.
+    let build = async move { blocking::allow_if(copies, || batch::build(&leader, range, format)) };
+    let batch = match watchdog::spawn(build).await {
+        Ok(Some(Ok(batch))) => batch,
+        Ok(None) => return Err(Lost::Refused(ErrorCode::KafkaStorageError)),
+        Ok(Some(Err(_))) | Err(_) => return Err(Lost::Refused(ErrorCode::UnknownServerError)),
+    };
+    drop(memory.split(format.bytes_max.saturating_sub(batch.bytes.len())));
+    Ok((batch, memory))
+}
+
+/// Checks that `topic` accepts dead-letter records, and starts its creation if it is missing and may be created.
+async fn destination(
     broker: &Broker,
     from: &ShareLeader,
     topic: &str,
-    letters: &bytes::Bytes,
-) -> Result<(), Lost> {
+) -> Result<Destination, Lost> {
     let config = broker.config();
     let prefix = &config.share.dead_letter_prefix;
     if !topic.starts_with(prefix.as_str()) {
@@ -170,8 +262,20 @@ async fn write(
     }
     let index = from.key.partition % known.partition_count().max(1);
     let leader = known.partition(index).map_or(-1, |partition| partition.leader);
-    let name = StrBytes::from(topic);
-    let records = Some(Records::Memory(letters.clone()));
+    let log = broker.config().topic_log_config(&image.configs, topic);
+    let accepted = u32::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
+    let batch_bytes_max = accepted.min(BATCH_BYTES_MAX);
+    Ok(Destination { index, leader, is_compacted: log.cleanup_policy.compact, batch_bytes_max })
+}
+
+async fn send(
+    broker: &Arc<Broker>,
+    topic: &str,
+    to: &Destination,
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    let (name, index) = (StrBytes::from(topic), to.index);
+    let records = Some(Records::Memory(batch));
     let partition_data = vec![produce::PartitionProduceData { index, records }];
     let topic_data = vec![produce::TopicProduceData {
         name: name.clone(),
@@ -180,14 +284,12 @@ async fn write(
     }];
     let timeout_ms = i32::try_from(PATIENCE.as_millis()).unwrap_or(i32::MAX);
     let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
-    let places = [(name, index)];
-    let answer = ask_leader(broker, leader, &places, PRODUCE_VERSION, &request).await;
-    let answer = answer.map_err(Lost::Refused)?;
+    let answer = produce_to_leader(broker, to.leader, (name, index), request).await?;
     let mut told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
     let code = told.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
     match code.unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
-        error => Err(Lost::Refused(error)),
+        error => Err(error),
     }
 }
 
@@ -211,94 +313,4 @@ async fn create(broker: &Broker, topic: &str) -> Result<(), Lost> {
     });
     let created = broker.controller().submit(command).await;
     created.map(|_| ()).map_err(|_| Lost::Refused(ErrorCode::LeaderNotAvailable))
-}
-
-/// A compacted topic refuses the whole batch for one letter without a key.
-fn wants_keys(broker: &Broker, topic: &str) -> bool {
-    let image = broker.image();
-    let policy = image.configs.value(&ConfigResource::topic(topic), "cleanup.policy");
-    policy.is_some_and(|policy| policy.contains("compact"))
-}
-
-/// The dead letters of these records, as a batch.
-fn letters(
-    broker: &Broker,
-    leader: &ShareLeader,
-    given_up: &GivenUp,
-    content: Content,
-    wants_keys: bool,
-) -> bytes::Bytes {
-    let source = leader.partition.topic_partition();
-    let (partition, deliveries) = (source.partition.to_string(), given_up.deliveries.to_string());
-    let is_exhausted = match given_up.reason {
-        Reason::Rejected => false,
-        Reason::Exhausted => true,
-        // The reason is not persisted. Kafka infers it in the same way.
-        Reason::Earlier => given_up.deliveries >= leader.group.load().partition.deliveries_max,
-    };
-    // Kafka's texts: they are the only way for an application to tell the two causes apart.
-    let message = if is_exhausted {
-        "Offset delivery count exceeded the threshold."
-    } else {
-        "Offset rejected by client."
-    };
-    let now_ms = broker.clock().wall_ms();
-    let mut letters = BatchBuilder::new();
-    let mut add = |offset: i64, record: Option<&RecordView<'_>>| {
-        let offset = offset.to_string();
-        let own = [
-            ("__dlq.errors.topic", &*source.topic),
-            ("__dlq.errors.partition", &partition),
-            ("__dlq.errors.offset", &offset),
-            ("__dlq.errors.group", &leader.key.group),
-            ("__dlq.errors.delivery.count", &deliveries),
-            ("__dlq.errors.message", message),
-        ];
-        let own =
-            own.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-        let theirs = record.into_iter().flat_map(|record| record.headers);
-        let headers: Vec<_> = theirs.chain(own).collect();
-        let (key, value) = record.map_or((None, None), |record| (record.key, record.value));
-        let place = wants_keys.then(|| format!("{source}@{offset}"));
-        let key = key.or(place.as_deref().map(str::as_bytes));
-        if letters.append(now_ms, key, value, &headers).is_err() {
-            tracing::error!(%source, offset, "A record is too large for a dead letter");
-        }
-    };
-    if content == Content::WithCopy {
-        copy(leader, given_up, &mut add);
-    } else {
-        (given_up.first..=given_up.last).for_each(|offset| add(offset, None));
-    }
-    letters.build().unwrap_or_default()
-}
-
-/// Shows `add` the records themselves. One that is gone from the log has a letter without it.
-fn copy(
-    leader: &ShareLeader,
-    given_up: &GivenUp,
-    add: &mut impl FnMut(i64, Option<&RecordView<'_>>),
-) {
-    let mut next = given_up.first;
-    while next <= given_up.last {
-        let bytes = leader.partition.log().and_then(|log| {
-            let slices = log.read(next, 1, log.high_watermark(), true).ok()?;
-            slices.to_bytes().ok()
-        });
-        let batch = bytes.and_then(|bytes| split_batches(bytes).next()).and_then(Result::ok);
-        let Some(batch) = batch else { break };
-        let header = batch.header();
-        let kind = header.attributes.compression().unwrap_or(Compression::None);
-        let Ok(payload) = decompress(kind, &batch.payload(), BATCH_BYTES_MAX) else { break };
-        for record in RecordIter::new(&payload, header.records_count).flatten() {
-            let offset = header.base_offset + i64::from(record.offset_delta);
-            if (next..=given_up.last).contains(&offset) {
-                (next..offset).for_each(|gap| add(gap, None));
-                add(offset, Some(&record));
-                next = offset + 1;
-            }
-        }
-        next = next.max(header.last_offset() + 1);
-    }
-    (next..=given_up.last).for_each(|offset| add(offset, None));
 }

@@ -24,6 +24,7 @@ use super::partition::{GivenUp, SharePartition};
 use super::persister;
 use super::runs::Run;
 use super::state::{KeptState, NO_OFFSET};
+use crate::blocking;
 use crate::broker::Broker;
 use crate::config::share_group::{OffsetReset, ShareGroupConfig};
 use crate::replication::Partition;
@@ -39,6 +40,8 @@ pub struct ShareLeader {
     /// The leader epoch in which this broker leads the partition here.
     pub epoch: i32,
     pub group: ArcSwap<ShareGroupConfig>,
+    /// Held by the one task of this partition that waits for memory for dead-letter records, or builds them.
+    pub dead_letter_queue: tokio::sync::Mutex<()>,
     stage: Mutex<Stage>,
     /// While it does not serve: the records that pause, for when it or its successor here does.
     pauses: Mutex<Vec<Run<i64>>>,
@@ -111,6 +114,7 @@ impl ShareLeader {
             partition,
             epoch,
             group: ArcSwap::new(group),
+            dead_letter_queue: tokio::sync::Mutex::default(),
             stage: Mutex::new(Stage::New),
             pauses: Mutex::new(
                 before.map(|before| before.pauses.lock().clone()).unwrap_or_default(),
@@ -312,7 +316,7 @@ impl ShareLeader {
             OffsetReset::Earliest => Ok(log.log_start_offset()),
             OffsetReset::ByDuration(ago_ms) => {
                 let since_ms = broker.clock().wall_ms().saturating_sub(ago_ms);
-                let found = log.offset_for_timestamp(since_ms);
+                let found = blocking::allow(|| log.offset_for_timestamp(since_ms));
                 let found = found.map_err(|_| ErrorCode::KafkaStorageError)?;
                 Ok(found.map_or(end, |found| found.offset.min(end)))
             }

@@ -13,7 +13,7 @@ use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
 use super::coordinator::ShareCoordinator;
-use super::dead_letters;
+use super::dead_letters::{self, CopyLimits};
 use super::key::ShareKey;
 use super::leader::{FollowUp, ShareLeader};
 use super::leader_memory::LeaderMemory;
@@ -40,6 +40,7 @@ pub struct Shares {
     work: Mutex<Vec<Arc<ShareLeader>>>,
     /// What is to be written to dead-letter topics.
     dead: Mutex<Vec<(Arc<ShareLeader>, GivenUp)>>,
+    copy_limits: CopyLimits,
     lost: LostRecords,
     wake: Notify,
 }
@@ -71,7 +72,7 @@ impl Shares {
     pub fn new(coordinator: ShareCoordinator, config: Arc<LiveConfig>, clock: Clock) -> Self {
         let max_bytes = config.load().fetch.session_cache_max_bytes;
         let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
-        let (leaders, timers, work, dead, lost) = Default::default();
+        let (leaders, timers, work, dead, copy_limits, lost) = Default::default();
         let (memory, wake) = (LeaderMemory::new(max_bytes), Notify::new());
         Self {
             coordinator,
@@ -83,6 +84,7 @@ impl Shares {
             timers,
             work,
             dead,
+            copy_limits,
             lost,
             wake,
         }
@@ -100,6 +102,11 @@ impl Shares {
     pub fn collect_memory(&self, out: &mut Exposition) {
         self.sessions.collect(out);
         self.memory.collect(out);
+    }
+
+    /// Returns the memory limits of dead-letter writes.
+    pub(super) fn copy_limits(&self) -> &CopyLimits {
+        &self.copy_limits
     }
 
     /// What groups have given up here.

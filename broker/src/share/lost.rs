@@ -30,6 +30,8 @@ struct Counts {
     exhausted: u64,
     /// Dead letters written.
     letters: u64,
+    /// Dead letters that lack the configured copy of their record.
+    omitted: u64,
 }
 
 impl LostRecords {
@@ -47,6 +49,11 @@ impl LostRecords {
         self.count(group, topic, |counts| counts.letters += letters.unsigned_abs());
     }
 
+    /// Counts dead letters that were written without the configured copy of their record.
+    pub fn omitted(&self, group: &StrBytes, topic: &Arc<str>, letters: usize) {
+        self.count(group, topic, |counts| counts.omitted += letters as u64);
+    }
+
     fn count(&self, group: &StrBytes, topic: &Arc<str>, add: impl FnOnce(&mut Counts)) {
         let mut all = self.0.lock();
         let place = (group.clone(), Arc::clone(topic));
@@ -61,7 +68,7 @@ impl LostRecords {
     }
 
     pub fn collect(&self, out: &mut Exposition) {
-        let mut letters: BTreeMap<StrBytes, u64> = BTreeMap::new();
+        let mut letters: BTreeMap<StrBytes, (u64, u64)> = BTreeMap::new();
         for ((group, topic), counts) in &*self.0.lock() {
             for (reason, records) in
                 [("rejected", counts.rejected), ("exhausted", counts.exhausted)]
@@ -71,9 +78,16 @@ impl LostRecords {
                 let labels = [("group", &**group), ("topic", &**topic), ("reason", reason)];
                 out.counter("barnabas_share_records_given_up_total", help, &labels, records);
             }
-            *letters.entry(group.clone()).or_default() += counts.letters;
+            let (written, omitted) = letters.entry(group.clone()).or_default();
+            *written += counts.letters;
+            *omitted += counts.omitted;
         }
-        for (group, letters) in letters {
+        for (group, (_, omitted)) in &letters {
+            let help = "Dead-letter records without a copy, because the source record was too large or unreadable.";
+            let name = "barnabas_share_dead_letter_copies_omitted_total";
+            out.counter(name, help, &[("group", &**group)], *omitted);
+        }
+        for (group, (letters, _)) in letters {
             let help = "Dead letters written for a share group.";
             let name = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total";
             out.counter(name, help, &[("group", &group)], letters);
