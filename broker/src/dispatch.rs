@@ -233,7 +233,8 @@ apis! {
     DescribeConfigs              1..=4   describe_configs             Everybody Long
         => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
     AlterConfigs                 0..=2   alter_configs                Everybody Short
-        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group];
+        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
+                    Write Topic, Create Cluster, Create Topic];
     DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long
         => Describe Cluster;
     SaslAuthenticate             0..=2   sasl_authenticate            Everybody Short
@@ -253,7 +254,8 @@ apis! {
     ElectLeaders                 0..=2   elect_leaders                Everybody Short
         => handler [Alter Cluster];
     IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short
-        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group];
+        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
+                    Write Topic, Create Cluster, Create Topic];
     AlterPartitionReassignments  0..=1   alter_partition_reassignments Everybody Short
         => handler [Alter Cluster];
     ListPartitionReassignments   0..=0   list_partition_reassignments Everybody Long

@@ -10,13 +10,16 @@ use protocol_codec::messages::alter_configs::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::blocking;
 use crate::broker::Broker;
 use crate::config::alter::{CONFIGS_OF_ANOTHER, must_be_this_broker};
 use crate::context::RequestContext;
 use crate::error_mapping::ToErrorCode as _;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 use crate::security::{Operation, Resource};
+use crate::{blocking, java_text};
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let changes =
@@ -91,12 +94,7 @@ fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiErro
     if resource.kind != ConfigResourceType::Broker || resource.name.is_empty() {
         return Ok(());
     }
-    let changes: Vec<(&str, Option<&str>)> = match &change.operations {
-        ConfigOperations::Replace(all) => {
-            all.iter().map(|(name, value)| (&**name, value.as_deref())).collect()
-        }
-        ConfigOperations::Incremental(some) => some.iter().filter_map(single).collect(),
-    };
+    let changes = whole_values(change);
     let replaces = matches!(change.operations, ConfigOperations::Replace(_));
     if !replaces && !changes.iter().any(|(name, _)| name.contains(".ssl.")) {
         return Ok(());
@@ -107,6 +105,60 @@ fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiErro
         let refused = "Validation of dynamic config update of SSLFactory failed";
         ApiError::new(ErrorCode::InvalidRequest, format!("{refused}: {error}"))
     })
+}
+
+/// Checks that the client may perform the writes that a share group's dead-letter configs make the broker perform.
+///
+/// A request that sets the topic is checked even if the value seems unchanged, because this node's metadata may be
+/// stale. Removing the topic or disabling copies needs no permission on the topic.
+fn authorize_dead_letters(
+    broker: &Broker,
+    context: &RequestContext,
+    change: &ConfigChange,
+) -> Result<(), ApiError> {
+    if change.resource.kind != ConfigResourceType::Group {
+        return Ok(());
+    }
+    let (image, changes) = (broker.image(), whole_values(change));
+    let values_of =
+        |key: &'static str| changes.iter().filter(move |(name, _)| *name == key).map(|one| one.1);
+    let mut topics: Vec<_> = values_of(DEAD_LETTER_TOPIC).collect();
+    let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
+    let keeps_topic =
+        topics.is_empty() && matches!(change.operations, ConfigOperations::Incremental(_));
+    if keeps_topic && values_of(DEAD_LETTER_COPY).flatten().any(is_true) {
+        topics.push(image.configs.value(&change.resource, DEAD_LETTER_TOPIC).map(|topic| &**topic));
+    }
+    let creates = broker.config().share.creates_dead_letter_topics;
+    for name in topics.into_iter().flatten().map(java_text::trim).filter(|name| !name.is_empty()) {
+        let topic = Resource::Topic(name);
+        let missing = if !broker.allows(context, Operation::Write, topic) {
+            "Write"
+        } else if creates
+            && image.topics.by_name(name).is_none()
+            && !broker.shows(context, Operation::Create, Resource::Cluster)
+            && !broker.allows(context, Operation::Create, topic)
+        {
+            "Create"
+        } else {
+            continue;
+        };
+        let text = format!(
+            "Topic authorization failed: the change needs {missing} permission on the topic in {DEAD_LETTER_TOPIC}."
+        );
+        return Err(ApiError::new(topic.denied(), text));
+    }
+    Ok(())
+}
+
+/// Returns the configs that a change sets or deletes. The controller rejects the other operations except for lists.
+fn whole_values(change: &ConfigChange) -> Vec<(&str, Option<&str>)> {
+    match &change.operations {
+        ConfigOperations::Replace(all) => {
+            all.iter().map(|(name, value)| (&**name, value.as_deref())).collect()
+        }
+        ConfigOperations::Incremental(some) => some.iter().filter_map(single).collect(),
+    }
 }
 
 /// An operation that says the whole value of a config. The others are for lists.
@@ -125,7 +177,10 @@ pub async fn alter(
     changes: Vec<Result<ConfigChange, ApiError>>,
     validate_only: bool,
 ) -> Vec<Result<(), ApiError>> {
-    let usable = |change: ConfigChange| keys_are_usable(broker, &change).map(|()| change);
+    let usable = |change: ConfigChange| {
+        authorize_dead_letters(broker, context, &change)?;
+        keys_are_usable(broker, &change).map(|()| change)
+    };
     let changes: Vec<_> = changes.into_iter().map(|change| change.and_then(usable)).collect();
     let good: Vec<ConfigChange> = changes.iter().filter_map(|change| change.clone().ok()).collect();
     let count = good.len();

@@ -108,6 +108,16 @@ const ABOUT_GROUPS_AT_WORK: [&str; 7] = [
     "StreamsGroupHeartbeat: (DescribeConfigs, Topic)",
 ];
 
+/// Checked only for dead-letter configs, which Kafka does not authorize. `dead_letters.rs` tests them.
+const FOR_DEAD_LETTER_TOPICS: [&str; 6] = [
+    "AlterConfigs: (Write, Topic)",
+    "AlterConfigs: (Create, Cluster)",
+    "AlterConfigs: (Create, Topic)",
+    "IncrementalAlterConfigs: (Write, Topic)",
+    "IncrementalAlterConfigs: (Create, Cluster)",
+    "IncrementalAlterConfigs: (Create, Topic)",
+];
+
 /// What the table says is asked, although neither to have this right alone nor to lack it alone makes a
 /// difference.
 fn idle(rows: &[Row], asked: &[Asked]) -> Vec<String> {
@@ -124,6 +134,7 @@ fn idle(rows: &[Row], asked: &[Asked]) -> Vec<String> {
         }
     }
     idle.retain(|right| !ABOUT_GROUPS_AT_WORK.contains(&right.as_str()));
+    idle.retain(|right| !FOR_DEAD_LETTER_TOPICS.contains(&right.as_str()));
     idle
 }
 
