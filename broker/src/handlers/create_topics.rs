@@ -22,6 +22,17 @@ use crate::security::{Operation, Resource};
 const REFUSED_FROM: i16 = 6;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    create(broker, context, REFUSED_FROM, request).await
+}
+
+/// Creates topics for the client. From version `refused_from` of the client's request, an exhausted mutation quota
+/// rejects them. Before that version they are created, and the caller must throttle the client.
+pub(super) async fn create(
+    broker: &Broker,
+    context: &RequestContext,
+    refused_from: i16,
+    request: Request,
+) -> Response {
     let config = Arc::clone(&broker.config());
     let (once, twice) = split_repeated(request.topics);
     let may_create_all = broker.shows(context, Operation::Create, Resource::Cluster);
@@ -40,7 +51,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         default_replication_factor: config.topics.default_replication_factor,
     };
     let command = Command::CreateTopics(command);
-    let (outcome, throttle_time_ms) = submit_charged(broker, context, REFUSED_FROM, command).await;
+    let (outcome, throttle_time_ms) = submit_charged(broker, context, refused_from, command).await;
     let results = match outcome {
         Ok(Outcome::CreateTopics(results)) => results,
         Ok(other) => all(&once, &unexpected(&other)),

@@ -93,7 +93,8 @@ async fn create(
         topics: missing.iter().map(creatable).collect(),
         ..create_topics::Request::default()
     };
-    let created = creation::handle(broker, context, request).await;
+    // The mutation quota rejects the topics in every version, because a throttled heartbeat could expire the member.
+    let created = creation::create(broker, context, 0, request).await;
     // Another member may have been first.
     let is_there =
         |code: i16| [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from).contains(&code);

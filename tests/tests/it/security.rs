@@ -18,6 +18,7 @@ mod quotas;
 mod revocation;
 mod sasl;
 mod secrets;
+mod streams_topics;
 mod tls;
 mod tls_algorithms;
 pub(crate) mod users;
