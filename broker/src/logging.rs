@@ -6,6 +6,7 @@
 mod json;
 mod one_line;
 pub mod repeats;
+mod truncate;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,6 +20,8 @@ use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
 use crate::config::{LogFormat, alter::AlterError};
 use crate::security::audit;
 use one_line::OneLine;
+use truncate::TruncatedFields;
+pub use truncate::truncated;
 
 /// The loggers whose levels can be read and changed: `root`, our modules and Kafka's audit log.
 pub const LOGGERS: [&str; 11] = [
@@ -89,7 +92,8 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     let filter = EnvFilter::try_new(level).map_err(bad_level)?;
     let (filter, handle) = reload::Layer::new(filter);
     let colours = format == LogFormat::Text && io::IsTerminal::is_terminal(&io::stderr());
-    let lines = fmt::layer().with_writer(move || OneLine { to: io::stderr(), colours });
+    let lines = fmt::layer().fmt_fields(TruncatedFields);
+    let lines = lines.with_writer(move || OneLine { to: io::stderr(), colours });
     let lines = match format {
         LogFormat::Text => lines.with_ansi(colours).boxed(),
         LogFormat::Json => lines.with_ansi(false).event_format(json::Json).boxed(),

@@ -9,6 +9,8 @@ use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::truncate::Truncate;
+
 /// Writes `{"timestamp":...,"level":...,"target":...,"message":...}` and the event's fields.
 #[derive(Debug)]
 pub(super) struct Json;
@@ -30,7 +32,7 @@ where
         write!(writer, "\",\"level\":\"{}\",\"target\":", metadata.level())?;
         write_string(&mut writer, metadata.target())?;
         let mut fields = Fields { writer: &mut writer, result: Ok(()) };
-        event.record(&mut fields);
+        event.record(&mut Truncate(&mut fields));
         fields.result?;
         writeln!(writer, "}}")
     }

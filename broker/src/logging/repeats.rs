@@ -3,7 +3,8 @@
 //! Of each place in the code that logs, a line is shown when it is new within [`WINDOW`], and
 //! [`DIFFERENT_LINES_MAX`] of them at most. What is held back is counted, and the count is said
 //! when the window is over. What clients are refused is counted by client, or one could hide
-//! what another does.
+//! what another does. A window also limits bytes and the number of unauthenticated addresses, so that long names and
+//! many addresses cannot flood the log.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -11,15 +12,16 @@ use std::fmt::{self, Write as _};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
+use super::truncate::Truncate;
 use crate::security::Principal;
 use crate::security::audit;
 
@@ -30,6 +32,12 @@ const DIFFERENT_LINES_MAX: usize = 100;
 
 /// So many clients are told apart within a window; those beyond share what one has.
 const CLIENTS_MAX: usize = 1000;
+
+/// The lower limit for clients without a principal, because one attacker can have any number of addresses.
+const ANONYMOUS_CLIENTS_MAX: usize = 16;
+
+/// A source's lines are suppressed for the rest of a window once they have this many bytes.
+const BYTES_MAX: usize = 64 << 10;
 
 thread_local! {
     /// Whom the line is about that this thread logs.
@@ -43,7 +51,7 @@ pub struct Client {
     pub host: IpAddr,
 }
 
-/// Logs something of which each client has his own share.
+/// Runs `log`, which logs one line, under the rate limit of `client`. This also limits a line of level INFO.
 pub fn about(client: Client, log: impl FnOnce()) {
     CLIENT.set(Some(client));
     log();
@@ -71,10 +79,11 @@ struct Source {
 
 #[derive(Debug)]
 struct Place {
-    level: Level,
+    metadata: &'static Metadata<'static>,
     since: Instant,
     /// Hashes: what clients name may be long.
     shown: HashSet<u64>,
+    shown_bytes: usize,
     held_back: Option<HeldBack>,
 }
 
@@ -83,6 +92,19 @@ struct HeldBack {
     count: u64,
     /// One of them.
     example: String,
+}
+
+impl Source {
+    fn is_anonymous(&self) -> bool {
+        static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
+        self.client.as_ref().is_some_and(|client| client.principal == *ANONYMOUS)
+    }
+}
+
+impl Place {
+    fn is_full(&self) -> bool {
+        self.shown.len() >= DIFFERENT_LINES_MAX || self.shown_bytes >= BYTES_MAX
+    }
 }
 
 impl Repeats {
@@ -100,19 +122,20 @@ impl Repeats {
 impl<S: Subscriber> Layer<S> for Repeats {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        let is_denial = *metadata.level() == Level::INFO && metadata.target() == audit::TARGET;
-        let is_fault = *metadata.level() <= Level::WARN;
+        let client = CLIENT.take();
+        let is_of_client = client.is_some() || metadata.target() == audit::TARGET;
+        let limited_from = if is_of_client { Level::INFO } else { Level::WARN };
         let is_count = metadata.module_path() == Some(module_path!());
-        if is_count || !is_denial && !is_fault {
+        if is_count || *metadata.level() > limited_from {
             return true;
         }
-        let source = Source { place: metadata.callsite(), client: CLIENT.take() };
+        let source = Source { place: metadata.callsite(), client };
         if self.0.is_held_back(&source) {
             return false;
         }
         let mut line = Line::default();
-        event.record(&mut line);
-        self.0.is_new(source, *metadata.level(), line.0, Instant::now())
+        event.record(&mut Truncate(&mut line));
+        self.0.is_new(source, metadata, line.0, Instant::now())
     }
 }
 
@@ -122,16 +145,26 @@ impl Shared {
     fn is_held_back(&self, source: &Source) -> bool {
         let mut places = self.places.lock();
         let Some(place) = places.get_mut(source) else { return false };
-        if place.shown.len() < DIFFERENT_LINES_MAX {
+        if !place.is_full() {
             return false;
         }
         place.held_back.as_mut().map(|held_back| held_back.count += 1).is_some()
     }
 
-    fn is_new(&self, mut source: Source, level: Level, line: String, now: Instant) -> bool {
+    fn is_new(
+        &self,
+        mut source: Source,
+        metadata: &'static Metadata<'static>,
+        line: String,
+        now: Instant,
+    ) -> bool {
         let hash = self.hashes.hash_one(&line);
         let mut places = self.places.lock();
-        if places.len() >= CLIENTS_MAX && !places.contains_key(&source) {
+        let anonymous = || places.keys().filter(|source| source.is_anonymous()).count();
+        if !places.contains_key(&source)
+            && (places.len() >= CLIENTS_MAX
+                || source.is_anonymous() && anonymous() >= ANONYMOUS_CLIENTS_MAX)
+        {
             source.client = None;
         }
         if places.is_empty() {
@@ -139,12 +172,14 @@ impl Shared {
             self.wake.notify_one();
         }
         let place = places.entry(source).or_insert_with(|| Place {
-            level,
+            metadata,
             since: now,
             shown: HashSet::new(),
+            shown_bytes: 0,
             held_back: None,
         });
-        if place.shown.len() < DIFFERENT_LINES_MAX && place.shown.insert(hash) {
+        if !place.is_full() && place.shown.insert(hash) {
+            place.shown_bytes += line.len();
             return true;
         }
         let count = place.held_back.take().map_or(0, |held_back| held_back.count) + 1;
@@ -153,10 +188,10 @@ impl Shared {
     }
 
     /// What was held back in windows that are over; they begin anew with the next line.
-    fn take_over(&self, now: Instant) -> Vec<(Level, HeldBack)> {
+    fn take_over(&self, now: Instant) -> Vec<(&'static Metadata<'static>, HeldBack)> {
         let is_over = |_: &Source, place: &mut Place| now >= place.since + WINDOW;
         let over = self.places.lock().extract_if(is_over).collect::<Vec<_>>();
-        over.into_iter().filter_map(|(_, place)| Some((place.level, place.held_back?))).collect()
+        over.into_iter().filter_map(|(_, place)| Some((place.metadata, place.held_back?))).collect()
     }
 
     fn say_counts(&self) {
@@ -167,9 +202,9 @@ impl Shared {
                 None => self.wake.wait(&mut places),
             }
             drop(places);
-            for (level, HeldBack { count, example }) in self.take_over(Instant::now()) {
+            for (metadata, HeldBack { count, example }) in self.take_over(Instant::now()) {
                 let seconds = WINDOW.as_secs();
-                match level {
+                match *metadata.level() {
                     Level::ERROR => {
                         tracing::error!(
                             count,
@@ -179,11 +214,14 @@ impl Shared {
                     Level::WARN => {
                         tracing::warn!(count, "More lines like this within {seconds} s: {example}");
                     }
-                    _ => tracing::info!(
+                    _ if metadata.target() == audit::TARGET => tracing::info!(
                         target: audit::TARGET,
                         count,
                         "More lines like this within {seconds} s: {example}"
                     ),
+                    _ => {
+                        tracing::info!(count, "More lines like this within {seconds} s: {example}")
+                    }
                 }
             }
         }
@@ -244,7 +282,7 @@ mod tests {
         assert_eq!(count("Not a fault"), 500);
         assert_eq!(count("Denied"), 1);
 
-        assert_eq!(shared.take_over(before), []);
+        assert!(shared.take_over(before).is_empty());
         let over = Instant::now() + WINDOW;
         let mut counts: Vec<_> = shared.take_over(over).into_iter().map(|(_, held)| held).collect();
         counts.sort_by_key(|held| held.count);
@@ -252,7 +290,7 @@ mod tests {
         let different = held(400, "All different number=100");
         let denied = held(499, "Denied");
         assert_eq!(counts, [different, held(498, "Append failed partition=1"), denied]);
-        assert_eq!(shared.take_over(over), []);
+        assert!(shared.take_over(over).is_empty());
     }
 
     #[test]
@@ -273,5 +311,25 @@ mod tests {
         assert_eq!(count("mallory"), DIFFERENT_LINES_MAX);
         assert_eq!(count("bob"), 1);
         assert_eq!(count("user-"), CLIENTS_MAX - 2 + DIFFERENT_LINES_MAX);
+    }
+
+    #[test]
+    fn many_addresses_and_long_names_do_not_flood_the_log() {
+        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
+        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(Repeats(shared));
+        let log = |principal, host: u8, text: &str| {
+            let client = Client { principal, host: [10, 0, 0, host].into() };
+            about(client, || tracing::info!("{host} {text}"));
+        };
+        tracing::subscriber::with_default(subscriber, || {
+            (0..=255).for_each(|host| log(Principal::anonymous(), host, "anonymous"));
+            for number in 0..100 {
+                log(Principal::user("mallory"), 1, &format!("long {number:4000}"));
+            }
+        });
+        let lines = seen.0.lock();
+        let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
+        assert_eq!(count("anonymous"), ANONYMOUS_CLIENTS_MAX + DIFFERENT_LINES_MAX);
+        assert_eq!(count("long"), BYTES_MAX.div_ceil(4007));
     }
 }

@@ -523,7 +523,10 @@ impl Connection<'_> {
                 tracing::debug!(%peer, "Connection closed: {end}");
             }
             End::Request(Fault::NothingToSay) => {
-                tracing::info!(%peer, "Closing connection to signal an error of a request with acks=0");
+                let client = Client { principal: self.info.principal().clone(), host: peer.ip() };
+                repeats::about(client, || {
+                    tracing::info!(%peer, "Closing connection to signal an error of a request with acks=0");
+                });
             }
             End::Io(_)
             | End::Late(_)
