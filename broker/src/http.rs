@@ -6,6 +6,7 @@
 //! | `probes.rs` | `/metrics`, `/healthz`, `/readyz`: for programs, open to everybody |
 //! | `guard.rs` | which browsers the page and its API answer |
 //! | `entrance.rs`, `visitor.rs`, `sessions.rs` | who asks, and how he gets in at a Kafka listener |
+//! | `limits.rs` | limits on request bodies and on each user's requests in progress |
 //! | `schemas.rs` | records with a schema as JSON |
 //! | `error.rs` | why there is no answer |
 //! | `api.rs` and below | the JSON API: what a visitor's cluster says, by `crate::admin` |
@@ -17,6 +18,7 @@ mod encrypted;
 mod entrance;
 mod error;
 mod guard;
+mod limits;
 mod page;
 mod probes;
 mod schemas;
@@ -31,6 +33,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 use tokio::net::TcpListener;
 
+use self::limits::Limits;
 use self::schemas::Schemas;
 use self::visitor::Visitors;
 use crate::broker::Broker;
@@ -42,13 +45,15 @@ pub struct Site {
     broker: Arc<Broker>,
     visitors: Arc<Visitors>,
     schemas: Arc<Schemas>,
+    limits: Arc<Limits>,
 }
 
 impl Site {
     pub fn new(broker: Arc<Broker>) -> Self {
         let schemas = Schemas::new(broker.config().http.registry.as_ref());
         let visitors = Visitors::new(broker.clone());
-        Self { visitors: Arc::new(visitors), schemas: Arc::new(schemas), broker }
+        let limits = Arc::new(Limits::new());
+        Self { visitors: Arc::new(visitors), schemas: Arc::new(schemas), limits, broker }
     }
 }
 
@@ -60,7 +65,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, site: Sit
 fn router(site: Site) -> Router {
     let is_broker = site.broker.config().roles.is_broker();
     let for_people =
-        if is_broker { page::routes().nest("/api", api::routes()) } else { Router::new() };
+        if is_broker { page::routes().nest("/api", api::routes(&site)) } else { Router::new() };
     let guarded = for_people.layer(from_fn_with_state(site.clone(), guard::guard));
     Router::new()
         .route("/metrics", get(probes::metrics))

@@ -23,6 +23,7 @@ mod topics;
 pub mod transactions;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -49,6 +50,8 @@ pub struct Metrics {
     pub shares: ShareMetrics,
     /// Shared with those who let clients in, also before there is a broker.
     pub logins: Arc<LoginMetrics>,
+    /// Console requests that exceeded a size limit or their user's share.
+    pub http_requests_rejected: AtomicU64,
     gauges: Mutex<Vec<Arc<dyn Gauges>>>,
 }
 
@@ -76,6 +79,12 @@ impl Metrics {
         self.transactions.collect(&mut out);
         self.shares.collect(&mut out);
         self.logins.collect(now, &mut out);
+        out.counter(
+            "barnabas_http_requests_rejected_total",
+            "Web console requests that exceeded a size limit (status 413) or their user's share (status 429).",
+            &[],
+            self.http_requests_rejected.load(Ordering::Relaxed),
+        );
         process::collect(&mut out);
         // Not under the lock: collecting takes others.
         let gauges = self.gauges.lock().clone();

@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 use super::encrypted::{self, Door, Opened};
 use crate::security::tls::ServerTls;
 
-const CONNECTIONS_MAX: usize = 128;
+pub(super) const CONNECTIONS_MAX: usize = 128;
 
 /// Longest time for the request line and the headers, also for the next ones on a connection that is kept.
 const HEAD_TIME: Duration = Duration::from_secs(10);

@@ -8,6 +8,7 @@ use protocol_codec::ErrorCode;
 use serde_json::json;
 
 use crate::client::cluster::ClusterError;
+use crate::logging::truncated;
 
 /// What axum itself says of a request that it cannot read is never longer.
 const SENTENCE_BYTES_MAX: usize = 4096;
@@ -20,7 +21,7 @@ pub(super) struct ApiError {
 
 impl ApiError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
+        Self { status, message: truncated(message.into()) }
     }
 
     pub(super) fn missing(what: impl Into<String>) -> Self {

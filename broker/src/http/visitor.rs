@@ -1,7 +1,7 @@
 //! Who asks the API, and what he asks with: a cluster as Kafka's listener shows it to him.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
 use super::connections::Ends;
@@ -19,8 +20,10 @@ use super::sessions::{Session, Sessions};
 use crate::broker::Broker;
 use crate::client::ClientConfig;
 use crate::client::cluster::Cluster;
-use crate::config::{SaslIdentity, SaslMechanism};
+use crate::config::{BrokerConfig, OauthConfig, SaslIdentity, SaslMechanism};
+use crate::logging::repeats::{self, Client};
 use crate::net::budget::MemoryBudget;
+use crate::security::Principal;
 use crate::security::oauth::jws::Jws;
 
 /// Memory for answers that are being read for the page, all visitors together.
@@ -28,6 +31,9 @@ const MEMORY: u64 = 64 << 20;
 
 /// A refused login is answered after so long, whoever it was: how long it takes shall not tell who exists.
 const REFUSED_AFTER: Duration = Duration::from_secs(1);
+
+/// Each login hashes a password and opens a Kafka connection for an unauthenticated client. Further logins wait.
+const CONCURRENT_LOGINS_MAX: usize = 4;
 
 /// What the page knows of its visitors.
 #[derive(Debug)]
@@ -37,6 +43,7 @@ pub(super) struct Visitors {
     /// For those who need no login, by the address at which they have reached this node, and whether it was alone.
     open: Mutex<HashMap<(IpAddr, bool), Cluster>>,
     sessions: Sessions,
+    logins: Semaphore,
 }
 
 /// Somebody who was let in.
@@ -82,7 +89,8 @@ impl Visitors {
             budget: MemoryBudget::new(MEMORY),
             ..ClientConfig::default()
         };
-        Self { broker, client, open: Mutex::default(), sessions: Sessions::default() }
+        let logins = Semaphore::new(CONCURRENT_LOGINS_MAX);
+        Self { broker, client, open: Mutex::default(), sessions: Sessions::default(), logins }
     }
 
     pub(super) fn standing(&self, headers: &HeaderMap, ends: Ends) -> Standing {
@@ -108,7 +116,8 @@ impl Visitors {
         (!session.was_alone || entrance::is_alone(&self.broker)).then_some(session)
     }
 
-    async fn admit(&self, headers: &HeaderMap, ends: Ends) -> Result<Visitor, ApiError> {
+    /// Authenticates a request by its session cookie, or admits it anonymously if the node requires no login.
+    pub(super) async fn admit(&self, headers: &HeaderMap, ends: Ends) -> Result<Visitor, ApiError> {
         if let Some(session) = self.session(headers, ends) {
             return Ok(Visitor { cluster: session.cluster, user: Some(session.user) });
         }
@@ -124,7 +133,9 @@ impl Visitors {
                 return Err(ApiError::new(StatusCode::FORBIDDEN, why));
             }
         };
-        let reached_at = ends.here.ip();
+        // All of 127.0.0.0/8 reaches this node, and each address must not get its own connections.
+        let here = ends.here.ip();
+        let reached_at = if here.is_loopback() { Ipv4Addr::LOCALHOST.into() } else { here };
         let way = (reached_at, entrance::is_alone(&self.broker));
         let known = self.open.lock().get(&way).cloned();
         let cluster = match known {
@@ -147,6 +158,7 @@ impl Visitors {
         user: String,
         password: String,
     ) -> Result<String, ApiError> {
+        let permit = self.logins.acquire().await;
         let refuse_at = tokio::time::Instant::now() + REFUSED_AFTER;
         let config = self.broker.config().clone();
         let (listener, mechanism) = match Entrance::of(&config) {
@@ -163,10 +175,12 @@ impl Visitors {
         let Some(mechanism) = mechanism else {
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "this node takes no passwords"));
         };
-        let shown = Jws::parse(&password).ok().filter(|_| mechanism == SaslMechanism::OauthBearer);
+        let is_token = mechanism == SaslMechanism::OauthBearer;
+        let shown = is_token.then(|| Jws::parse(&password).ok()).flatten();
         let life = shown.as_ref().and_then(|token| token.life(self.broker.clock().wall_ms()));
         let ends_at = life.and_then(|life| Instant::now().checked_add(life));
-        let named = shown.as_ref().and_then(|token| token.claims.get("sub")?.as_str());
+        let subject = subject_claim(&config, &listener.name);
+        let named = shown.as_ref().and_then(|token| token.claims.get(subject)?.as_str());
         let user = named.map_or(user, str::to_owned);
         let was_alone = entrance::is_alone(&self.broker);
         let identity = SaslIdentity { mechanism, user: user.clone(), password, is_by_token: false };
@@ -174,9 +188,13 @@ impl Visitors {
         let client = self.client.clone();
         let entered =
             entrance::enter(&self.broker, &listener, reached_at, Some(identity), client).await;
+        drop(permit);
+        let host = ends.browser.ip();
         match entered {
             Ok(cluster) => {
-                tracing::info!(browser = %ends.browser.ip(), "{user:?} has logged in at the page");
+                repeats::about(Client { principal: Principal::user(&user), host }, || {
+                    tracing::info!(browser = %host, "{user:?} has logged in at the page");
+                });
                 let secret = self
                     .sessions
                     .begin(Session { user, cluster, was_alone, ends_at }, Instant::now());
@@ -184,7 +202,9 @@ impl Visitors {
                 Ok(format!("{}={secret}; HttpOnly; SameSite=Strict{only_encrypted}", cookie(ends)))
             }
             Err(why) => {
-                tracing::warn!(browser = %ends.browser.ip(), "{user:?} is not let in at the page: {why}");
+                repeats::about(Client { principal: Principal::anonymous(), host }, || {
+                    tracing::warn!(browser = %host, "{user:?} is not let in at the page: {why}");
+                });
                 sleep_until(refuse_at).await;
                 let why = format!("{user} is not let in; the log of this node says why");
                 Err(ApiError::new(StatusCode::UNAUTHORIZED, why))
@@ -196,6 +216,16 @@ impl Visitors {
         if let Some(secret) = secret(headers, ends) {
             self.sessions.end(secret);
         }
+    }
+}
+
+/// Returns the JWT claim that names the principal. Limits are per user, so the client must not choose the name.
+fn subject_claim<'a>(config: &'a BrokerConfig, listener: &str) -> &'a str {
+    let mut mechanisms =
+        config.sasl.listener(listener).into_iter().flat_map(|sasl| &sasl.mechanisms);
+    match mechanisms.find_map(|enabled| enabled.oauth.as_ref()) {
+        Some(OauthConfig::Signed { rules, .. }) => &rules.sub_claim_name,
+        Some(OauthConfig::Unsecured(_)) | None => "sub",
     }
 }
 
@@ -222,16 +252,13 @@ fn closed(why: &NoEntrance, reached_at: IpAddr) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{why}{hint}"))
 }
 
-impl<S> FromRequestParts<S> for Visitor
-where
-    Arc<Visitors>: FromRef<S>,
-    S: Send + Sync,
-{
+impl<S: Send + Sync> FromRequestParts<S> for Visitor {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let ends = Ends::from_request_parts(parts, state).await?;
-        Arc::<Visitors>::from_ref(state).admit(&parts.headers, ends).await
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let missing =
+            || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the route has no authentication");
+        parts.extensions.get().cloned().ok_or_else(missing)
     }
 }
 

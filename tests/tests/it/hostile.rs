@@ -12,6 +12,7 @@ use tests::process::PATIENCE;
 use tests::topics::create_topic;
 
 mod cost;
+mod http;
 mod memory;
 
 /// Resident memory that no single attack may make the broker grow by.

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::Path;
+use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::http::StatusCode;
+use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::records::Compression;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
@@ -11,8 +13,12 @@ use serde_json::Value;
 use super::ApiError;
 use crate::admin::records::JsonRecord;
 use crate::broker::Clock;
+use crate::client::cluster::{Cluster, To, check};
 use crate::client::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
-use crate::http::visitor::Editor;
+use crate::http::Site;
+use crate::http::limits::{self, BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
+use crate::http::visitor::{Editor, Visitor};
+use crate::security::Operation;
 
 /// For how long it is tried.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -35,11 +41,41 @@ fn read(said: &Value) -> Result<JsonRecord<'_>, String> {
     Ok(record)
 }
 
+/// Fails unless the topic exists and the user has the Write permission on it.
+async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiError> {
+    let request = metadata::Request {
+        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let described = cluster.ask(To::Any, &request).await?.topics.pop().unwrap_or_default();
+    check(described.error_code, None).map_err(|error| error.about(&format!("topic {topic}")))?;
+    if described.topic_authorized_operations & (1 << Operation::Write.code()) == 0 {
+        let message = format!("the user does not have the Write permission on topic {topic}");
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+    }
+    Ok(())
+}
+
 pub(super) async fn write(
+    State(site): State<Site>,
     Editor(cluster): Editor,
+    Visitor { user, .. }: Visitor,
     Path(topic): Path<String>,
-    Json(said): Json<Value>,
+    request: Request,
 ) -> Result<Json<Written>, ApiError> {
+    let bytes = limits::body_bytes(&request, RECORD_BODY_BYTES_MAX)?;
+    let _permit = if bytes > BODY_BYTES_MAX {
+        authorize_large_body(&cluster, &topic).await?;
+        Some(site.limits.large_bodies.acquire(&user.unwrap_or_default(), bytes)?)
+    } else {
+        None
+    };
+    let request = limits::read_body(request, bytes).await?;
+    let Json(said) = Json::<Value>::from_request(request, &())
+        .await
+        .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
     let wanted = read(&said).map_err(ApiError::bad)?;
     let record = ProducerRecord {
         partition: wanted.partition,

@@ -5,7 +5,7 @@ import { sleep, visible } from "./every.js";
 const PAUSE = 1000;
 
 // A node that does not answer, waits for another one, or has just started may answer a moment later.
-const PASSING = [0, 502, 503];
+const PASSING = [0, 429, 502, 503];
 
 // Who waits for the node, and why. "away" is said with a reason when the first one does, and without when nobody does.
 const waiting = new Map();

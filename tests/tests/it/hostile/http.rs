@@ -1,0 +1,177 @@
+//! The HTTP port and the log stay bounded when a client has no credentials or no permissions.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+
+use protocol_codec::messages::{create_acls, describe_groups};
+use tests::barnabas::{Barnabas, Node};
+use tests::client::Client;
+use tests::coordinator::eventually;
+use tests::load::measure::peak_resident_mb;
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
+use tests::process::PATIENCE;
+use tests::secured::{Secured, password};
+use tests::topics::create_topic;
+
+use crate::page::answer;
+
+const RECORDS: &str = "/api/topics/orders/records";
+
+/// A broker with SASL, an authorizer without ACLs, and the topic `orders`.
+struct Console {
+    broker: Barnabas,
+    address: String,
+    secured: Secured,
+    _node: Node,
+}
+
+impl Console {
+    fn start(log_format: &str) -> Self {
+        let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+        let address = format!("127.0.0.1:{}", free_port());
+        let node = secured
+            .node()
+            .with("barnabas.http.listeners", &format!("http://{address}"))
+            .with("barnabas.log.format", log_format);
+        let broker = node.start();
+        let mut admin = Client::connect_as(&secured.admin(), &broker.bootstrap());
+        let _ = create_topic(&mut admin, "orders", 1, &[]);
+        Self { broker, address, secured, _node: node }
+    }
+
+    /// Sends the head of a POST request. `headers` ends with a line break.
+    fn begin(&self, path: &str, headers: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let common = "Host: localhost\r\nConnection: close\r\nContent-Type: application/json";
+        let head = format!("POST {path} HTTP/1.1\r\n{common}\r\n{headers}\r\n");
+        stream.write_all(head.as_bytes()).unwrap();
+        stream
+    }
+
+    /// Announces a body and returns the first status. Status 100 means that the broker has started to read the body.
+    fn announce(&self, path: &str, cookie: &str, bytes: usize) -> (u16, TcpStream) {
+        let headers = format!("{cookie}Content-Length: {bytes}\r\nExpect: 100-continue\r\n");
+        let stream = self.begin(path, &headers);
+        let mut line = String::new();
+        BufReader::new(&stream).read_line(&mut line).unwrap();
+        (status(&line), stream)
+    }
+
+    fn post(&self, path: &str, cookie: &str, body: &str) -> String {
+        finish(self.begin(path, &format!("{cookie}Content-Length: {}\r\n", body.len())), body)
+    }
+
+    /// Lets `user` read `orders`, and waits until the ACL is in effect.
+    fn allow_read(&self, user: &str) {
+        let acl = create_acls::AclCreation {
+            resource_type: 2, // TOPIC
+            resource_name: "orders".into(),
+            resource_pattern_type: 3, // LITERAL
+            principal: format!("User:{user}").into(),
+            host: "*".into(),
+            operation: 3,       // READ
+            permission_type: 3, // ALLOW
+        };
+        let mut admin = Client::connect_as(&self.secured.admin(), &self.broker.bootstrap());
+        let _ = admin.call(3, &create_acls::Request { creations: vec![acl] });
+        let headers = format!("{}Host: localhost", self.log_in(user));
+        let describe = || status(&answer(&self.address, "GET /api/topics/orders", &headers));
+        eventually(|| (describe() == 200).then_some(())).expect("the ACL takes effect");
+    }
+
+    /// Returns the `Cookie` header of a new session.
+    fn log_in(&self, user: &str) -> String {
+        let body = format!(r#"{{"user":"{user}","password":"{}"}}"#, password(user));
+        let response = self.post("/api/login", "", &body);
+        let (_, cookie) = response.split_once("set-cookie: ").expect("the login succeeds");
+        format!("Cookie: {}\r\n", cookie.split(';').next().unwrap())
+    }
+}
+
+/// Sends the body and returns the response. The broker may reset the connection if it rejects the body unread.
+fn finish(mut stream: TcpStream, body: &str) -> String {
+    let _ = stream.write_all(body.as_bytes());
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8(response).unwrap()
+}
+
+fn status(response: &str) -> u16 {
+    response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a response")
+}
+
+#[test]
+fn failed_logins_write_short_log_lines() {
+    let mut console = Console::start("text");
+    // The log escapes each of these bytes as six characters.
+    let login = |bytes| format!(r#"{{"user":"{}","password":"x"}}"#, "\x7f".repeat(bytes));
+    console.post("/api/login", "", &login(2_000_000));
+    assert_eq!(status(&console.post("/api/login", "", &login(60_000))), 401);
+    let line = console.broker.process().wait_for_line("is not let in at the page");
+    assert!(line.len() < 5000, "the line has {} bytes", line.len());
+    assert_eq!(console.announce("/api/login", "", 2_000_000).0, 413);
+    let chunked = console.begin("/api/login", "Transfer-Encoding: chunked\r\n");
+    assert_eq!(status(&finish(chunked, &format!("10001\r\n{}", " ".repeat(0x10001)))), 413);
+    console.broker.stop();
+}
+
+#[test]
+fn long_names_on_the_kafka_port_write_short_log_lines() {
+    for format in ["text", "json"] {
+        let mut console = Console::start(format);
+        let access = console.secured.access("alice");
+        let mut alice = Client::connect_as(&access, &console.broker.bootstrap());
+        let groups = vec!["g".repeat(32_000).into()];
+        let _ = alice.call(5, &describe_groups::Request { groups, ..Default::default() });
+        let line = console.broker.process().wait_for_line("ggggg");
+        assert!(line.len() < 5000, "the line has {} bytes", line.len());
+        assert!(line.contains("User:alice is Denied") && line.contains("DescribeGroups"), "{line}");
+        console.broker.stop();
+    }
+}
+
+#[test]
+fn large_bodies_need_permission_and_take_bounded_memory() {
+    let mut console = Console::start("text");
+    let [admin, node, alice] = ["admin", "node", "alice"].map(|user| console.log_in(user));
+    let pid = console.broker.process().pid();
+    let before = peak_resident_mb(pid);
+    let objects = format!("[{}0]", r#"{"":0},"#.repeat(600_000));
+    console.post(RECORDS, &alice, &objects);
+    let response = console.post(RECORDS, &admin, &objects);
+    let growth = peak_resident_mb(pid) - before;
+    println!("two bodies of 4 MB added {growth:.0} MB");
+    assert!(growth < 40.0, "two bodies of 4 MB added {growth:.0} MB");
+    assert!(status(&response) == 413 && response.contains("JSON values"), "{response}");
+
+    assert_eq!(console.announce(RECORDS, "", 10).0, 401);
+    assert_eq!(console.announce("/api/topics", "", 10).0, 401);
+    assert_eq!(console.announce("/api/topics", &admin, 100_000).0, 413);
+    assert_eq!(console.announce(RECORDS, &admin, (32 << 20) + 1).0, 413);
+    assert_eq!(console.announce(RECORDS, &alice, 100_000).0, 403);
+    console.allow_read("alice");
+    assert_eq!(console.announce(RECORDS, &alice, 100_000).0, 403);
+
+    // One user's unfinished upload leaves room for another user.
+    let (first, _upload) = console.announce(RECORDS, &admin, 32 << 20);
+    assert_eq!((first, console.announce(RECORDS, &admin, 32 << 20).0), (100, 429));
+    let record = format!(r#"{{"value":"{}"}}"#, "[{,".repeat(200_000));
+    assert_eq!(status(&console.post(RECORDS, &node, &record)), 200);
+    let rejected = value(&scrape(&console.address), "barnabas_http_requests_rejected_total");
+    assert_eq!(rejected, Some(4.0));
+    console.broker.stop();
+}
+
+#[test]
+fn one_user_cannot_evict_the_sessions_of_another() {
+    let console = Console::start("text");
+    let [alice, first_of_bob] = ["alice", "bob"].map(|user| console.log_in(user));
+    for _ in 0..199 {
+        console.log_in("bob");
+    }
+    assert_eq!(console.announce("/api/topics", &alice, 10).0, 100);
+    assert_eq!(console.announce("/api/topics", &first_of_bob, 10).0, 401);
+    console.broker.stop();
+}
