@@ -37,10 +37,19 @@ jobs:
   fuzz:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6.0.2
       - run: ./test fuzz
+
+  # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.
+  advisories:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: ./test advisories
 
   # `rust-version` in Cargo.toml is a promise to whoever builds this.
   stated-rust-version:
