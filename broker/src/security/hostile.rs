@@ -2,6 +2,13 @@
 //! OAUTHBEARER, JAAS settings and certificates. Nothing panics, and nobody gets in by chance.
 //!
 //! Seeds are fixed, a failure names its seed.
+//!
+//! The submodules are the harnesses of the fuzz targets in `tests/fuzz`. They use only the public API of this crate.
+
+mod certificates;
+mod console;
+mod jwt;
+mod sasl;
 
 use std::num::NonZeroU32;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +31,7 @@ use super::sasl::scram::{ScramClient, ScramKeys, ScramMechanism, ScramServer, Sc
 use super::sasl::{Credential, Login, Mechanism as _, Step};
 use super::tls::examine;
 use crate::config::LoginModules;
+use crate::run::testing::TestNode;
 use crate::security::Principal;
 use crate::simulation::{Random, first_failure, short_or_long};
 
@@ -181,4 +189,47 @@ fn a_damaged_certificate_makes_nobody_another() {
         *one = damaged(one, random).into();
         unless(name(&shown).is_some_and(|name| name != "CN=client"), &shown[0])
     });
+}
+
+/// Runs a fuzz harness on `count` mutations of its seeds.
+fn fuzz(count: u64, seeds: &[Vec<u8>], run: impl Fn(&[u8]) -> bool) {
+    each_seed(count, |random| {
+        run(&damaged(&seeds[random.below(seeds.len())], random));
+        Ok(())
+    });
+}
+
+#[test]
+fn fuzz_sasl_messages() {
+    let seeds = sasl::seeds();
+    assert!(seeds.iter().all(|seed| sasl::run(seed)));
+    fuzz(3000, &seeds, sasl::run);
+}
+
+#[test]
+fn fuzz_jwts() {
+    let seeds = jwt::seeds();
+    let accepted: Vec<_> = seeds.iter().map(|seed| jwt::run(seed)).collect();
+    assert_eq!(accepted, [true, true, true, false, false, false]);
+    fuzz(3000, &seeds, jwt::run);
+}
+
+#[test]
+fn fuzz_certificates() {
+    let seeds = certificates::seeds();
+    let accepted: Vec<_> = seeds.iter().map(|seed| certificates::run(seed)).collect();
+    assert_eq!(accepted, [true; 6]);
+    fuzz(1000, &seeds, certificates::run);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fuzz_console_requests() {
+    let (address, overrides) = console::config();
+    let node = TestNode::start(&overrides.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    let client = tokio::task::spawn_blocking(move || {
+        let console = console::Console::connect(address);
+        fuzz(300, &console::seeds(), |input| console.run(input));
+    });
+    client.await.unwrap();
+    node.stop().await;
 }

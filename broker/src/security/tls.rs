@@ -178,10 +178,10 @@ impl ClientTls {
     }
 }
 
-/// The name that somebody has who shows these certificates to one who trusts those, if any. What a listener
-/// does in a handshake and after it, without its connection.
-#[cfg(test)]
-pub(super) fn examine(
+/// Validates a client's certificate chain as a listener does, and returns its subject if the chain is trusted.
+///
+/// Tests and fuzz targets use this function to skip the TLS handshake.
+pub fn examine(
     trusted: Vec<CertificateDer<'static>>,
     shown: &[CertificateDer<'_>],
     now: rustls_pki_types::UnixTime,
