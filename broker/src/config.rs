@@ -59,7 +59,7 @@ pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener, SaslMec
 use crate::quorum::peers::ListedNode;
 use crate::quota::Windows;
 use crate::security::first_users::FirstUser;
-use controller::config_rules::LeaderBalance;
+use controller::config_rules::{LeaderBalance, MetadataLimits};
 use reader::Reader;
 use sasl::JaasFile;
 use settings::Layers;
@@ -84,6 +84,7 @@ pub struct BrokerConfig {
     pub replication: ReplicationConfig,
     pub storage: StorageConfig,
     pub topics: TopicDefaults,
+    pub metadata_limits: MetadataLimits,
     /// The settings of the logs of a topic that sets nothing; see [`BrokerConfig::log_config`].
     pub log: storage::LogConfig,
     pub groups: GroupConfig,
@@ -465,6 +466,7 @@ impl BrokerConfig {
             fetch: read.fetch(),
             replication: read.replication(warnings),
             topics: read.topics(warnings),
+            metadata_limits: read.metadata_limits(),
             log: log_config::defaults(&layers),
             groups: read.groups(warnings),
             group_protocols: GroupProtocols::read(&read)?,

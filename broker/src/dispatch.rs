@@ -246,7 +246,7 @@ apis! {
     RenewDelegationToken         1..=2   renew_delegation_token       Everybody Long
         => unchecked "whoever has the token's secret, and is its owner or renewer";
     ExpireDelegationToken        1..=2   expire_delegation_token      Everybody Long
-        => unchecked "whoever has the token's secret, and is its owner or renewer";
+        => handler [Alter Cluster];
     DescribeDelegationToken      1..=3   describe_delegation_token    Clients   Long
         => handler [Describe DelegationToken, DescribeTokens User];
     DeleteGroups                 0..=3   delete_groups                Clients   Short

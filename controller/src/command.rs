@@ -28,7 +28,9 @@ mod replication;
 mod scram;
 
 pub use client_quotas::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
-pub use delegation_tokens::{ChangeDelegationToken, CreateDelegationToken, TokenChange};
+pub use delegation_tokens::{
+    ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
+};
 pub use features::{FeatureUpdate, UpdateFeatures, UpgradeType};
 pub use placement::{
     AlterPartitionReassignments, ElectionType, PartitionRef, PartitionResult, Reassignment,
@@ -197,6 +199,8 @@ pub enum Outcome {
     /// For each user that was named.
     AlterUserScramCredentials(Vec<UserResult>),
     CreateDelegationToken(DelegationToken),
+    /// The outcome of a `CreateDelegationToken` that created no token.
+    DelegationTokenRejected(ApiError),
     /// When it expires now.
     ChangeDelegationToken(Result<i64, ApiError>),
     /// How many there were.

@@ -28,6 +28,17 @@ pub struct LeaderBalance {
     pub prefer: bool,
 }
 
+/// Bounds on the metadata that clients can create. They apply to new requests only, never to replayed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetadataLimits {
+    /// `barnabas.metadata.max.partitions.per.broker`.
+    pub partitions_per_broker: usize,
+    /// `barnabas.metadata.max.config.bytes`, for topic configs and for group configs separately.
+    pub config_bytes: usize,
+    /// `barnabas.metadata.max.delegation.token.bytes`.
+    pub delegation_token_bytes: usize,
+}
+
 /// The rules of the config table. They are pure: the same question has the same answer.
 pub trait ConfigRules: Send + Sync {
     /// Checks all the configs that `resource` would have against each other and against the table.
@@ -56,6 +67,9 @@ pub trait ConfigRules: Send + Sync {
     fn internal_replication_factor(&self, topic: &str) -> Option<usize>;
 
     fn leader_balance(&self) -> LeaderBalance;
+
+    /// Returns the bounds on the metadata that clients can create.
+    fn metadata_limits(&self) -> MetadataLimits;
 
     /// How many seconds' worth of its quota a client may create and delete at once, if it was silent
     /// before (`controller.quota.window.num` and `.size.seconds`).

@@ -32,6 +32,7 @@ pub mod features;
 mod heartbeat;
 mod internal_topics;
 mod leadership;
+mod limits;
 mod partition_update;
 mod placement;
 mod producer_ids;
@@ -181,7 +182,8 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
         }
         Command::Charged(ref charged) => return decide(image, &charged.command, context),
         Command::CreateDelegationToken(ref request) => {
-            Outcome::CreateDelegationToken(delegation_tokens::create(request, context, out))
+            delegation_tokens::create(image, request, context, out)
+                .map_or_else(Outcome::DelegationTokenRejected, Outcome::CreateDelegationToken)
         }
         Command::ChangeDelegationToken(ref request) => {
             Outcome::ChangeDelegationToken(delegation_tokens::change(image, request, context, out))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol_codec::Uuid;
 
 use crate::command::{ApiError, Command, NewTopic, Outcome, RegisterBroker};
-use crate::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance};
+use crate::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits};
 use crate::handle::{
     ControllerConfig, ControllerError, ControllerHandle, ControllerNode, StartError,
 };
@@ -22,6 +22,8 @@ pub(crate) mod arbitrary;
 pub(crate) struct AnyConfig {
     /// `min.insync.replicas` in the file of the node that decides: others may have other files.
     pub(crate) min_insync_replicas: usize,
+    /// The value of every metadata limit. `None` means unlimited.
+    pub(crate) metadata_limit: Option<usize>,
 }
 
 impl ConfigRules for AnyConfig {
@@ -63,6 +65,15 @@ impl ConfigRules for AnyConfig {
 
     fn leader_balance(&self) -> LeaderBalance {
         LeaderBalance { check_interval_ms: 300_000, prefer: true }
+    }
+
+    fn metadata_limits(&self) -> MetadataLimits {
+        let limit = self.metadata_limit.unwrap_or(usize::MAX);
+        MetadataLimits {
+            partitions_per_broker: limit,
+            config_bytes: limit,
+            delegation_token_bytes: limit,
+        }
     }
 
     fn mutation_burst_seconds(&self) -> f64 {

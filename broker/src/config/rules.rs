@@ -2,7 +2,9 @@
 //! dynamic configs mean for this broker and for a topic.
 
 use controller::command::ApiError;
-use controller::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance};
+use controller::config_rules::{
+    ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits,
+};
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use protocol_codec::error_code::ErrorCode;
 use storage::LogConfig;
@@ -55,6 +57,10 @@ impl ConfigRules for LiveConfig {
 
     fn leader_balance(&self) -> LeaderBalance {
         self.load().topics.leader_balance
+    }
+
+    fn metadata_limits(&self) -> MetadataLimits {
+        self.load().metadata_limits
     }
 
     fn mutation_burst_seconds(&self) -> f64 {

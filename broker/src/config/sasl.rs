@@ -147,6 +147,12 @@ impl SaslConfig {
         })
     }
 
+    /// Returns whether `user` is a PLAIN user of any listener, or the user with which this node authenticates.
+    pub fn has_jaas_user(&self, user: &str) -> bool {
+        self.plain_users().any(|(_, name)| name == user)
+            || self.nodes().any(|(_, identity)| identity.user == user)
+    }
+
     /// The users of PLAIN whom `other` does not let in, each with his listener.
     pub fn users_missing_in<'a>(&'a self, other: &'a Self) -> Vec<(&'a str, &'a str)> {
         let stay: HashSet<_> = other.plain_users().collect();

@@ -1,5 +1,7 @@
 //! What the four requests about delegation tokens have in common: who may send them, and how a token is changed.
 
+use std::sync::Arc;
+
 use controller::command::{ChangeDelegationToken, TokenChange};
 use controller::{ApiError, Command, Outcome};
 use protocol_codec::ErrorCode;
@@ -8,8 +10,8 @@ use super::submit::{submit, unexpected};
 use crate::broker::Broker;
 use crate::config::SecurityProtocol;
 use crate::context::{ConnectionInfo, RequestContext};
-use crate::security::Principal;
 use crate::security::delegation_tokens::TokenSecret;
+use crate::security::{Operation, Principal, Resource};
 
 /// Whether who sends requests by this connection may ask for tokens, or about them: he must have shown who he is,
 /// and not by a token, or one that was stolen would never end.
@@ -55,9 +57,17 @@ pub(super) async fn change(
     let Some(token) = secret.find(&image.delegation_tokens, shown) else {
         return Err(ApiError::bare(ErrorCode::DelegationTokenNotFound));
     };
+    let mut requester: Arc<str> = context.connection.principal().to_string().into();
+    // An administrator expires a token on behalf of its owner. The audit log still names the administrator.
+    if !matches!(change, TokenChange::Renew { .. })
+        && !token.is_managed_by(&requester)
+        && broker.allows(context, Operation::Alter, Resource::Cluster)
+    {
+        requester = token.owner.clone();
+    }
     let command = Command::ChangeDelegationToken(ChangeDelegationToken {
         token_id: token.token_id.clone(),
-        requester: context.connection.principal().to_string().into(),
+        requester,
         change,
     });
     match submit(broker, context, command).await? {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use controller::MetadataImage;
 use controller::image::security::{DelegationToken, DelegationTokensImage};
 
 use super::sasl::scram::{ScramKeys, ScramMechanism};
@@ -59,6 +60,22 @@ impl TokenSecret {
         let iterations = NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).unwrap_or(NonZeroU32::MIN);
         ScramKeys::from_password(mechanism, &password, salt, iterations)
     }
+}
+
+/// Returns whether a user in the JAAS configuration requested `token`, and that user no longer exists on this node.
+///
+/// The controller removes the tokens of deleted SCRAM users, but it does not see the JAAS configuration. A user that has
+/// moved from PLAIN to SCRAM keeps its tokens.
+pub(super) fn is_orphaned(
+    token: &DelegationToken,
+    image: &MetadataImage,
+    config: &SaslConfig,
+) -> bool {
+    if !token.is_from_jaas_user() {
+        return false;
+    }
+    let user = Principal::parse_or_user(&token.requester).name;
+    !config.has_jaas_user(&user) && image.scram.of_user(&user).next().is_none()
 }
 
 /// Who logs in with a token: its owner, as long as it is valid.

@@ -14,6 +14,20 @@ pub struct CreateDelegationToken {
     pub max_lifetime_ms: i64,
     /// How long it is valid unless it is renewed.
     pub expiry_time_ms: i64,
+    #[serde(default)]
+    pub requester_credential: RequesterCredential,
+}
+
+/// The credential with which the requester of a token authenticated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequesterCredential {
+    /// A SCRAM credential in the metadata, with Kafka's number for its mechanism.
+    Scram(i8),
+    /// A user in the JAAS configuration of a listener.
+    Jaas,
+    /// A certificate or an OAuth token. The cluster cannot tell when its user is deleted.
+    #[default]
+    External,
 }
 
 /// Renews a token, shortens its life or ends it.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+/// The estimated memory of one config, apart from its strings.
+const ENTRY_OVERHEAD_BYTES: usize = 96;
+
 /// What kind of thing a config belongs to; the numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(i8)]
@@ -29,6 +32,8 @@ pub type ResourceConfigs = OrdMap<Arc<str>, Arc<str>>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     by_resource: OrdMap<ConfigResource, ResourceConfigs>,
+    topic_bytes: usize,
+    group_bytes: usize,
 }
 
 impl ConfigResourceType {
@@ -67,6 +72,12 @@ impl ConfigResource {
     pub fn default_broker() -> Self {
         Self::new(ConfigResourceType::Broker, "")
     }
+
+    /// Returns the accounted size of one config of this resource in bytes, or 0 if it has no value. It includes the
+    /// resource name, which a snapshot repeats for each config.
+    pub(crate) fn entry_bytes(&self, name: &str, value: Option<&Arc<str>>) -> usize {
+        value.map_or(0, |value| ENTRY_OVERHEAD_BYTES + self.name.len() + name.len() + value.len())
+    }
 }
 
 impl ConfigsImage {
@@ -85,6 +96,16 @@ impl ConfigsImage {
         self.by_resource.iter()
     }
 
+    /// Returns the accounted size of all topic configs, in bytes.
+    pub fn topic_bytes(&self) -> usize {
+        self.topic_bytes
+    }
+
+    /// Returns the accounted size of all group configs, in bytes.
+    pub fn group_bytes(&self) -> usize {
+        self.group_bytes
+    }
+
     pub(crate) fn diff<'a>(
         &'a self,
         other: &'a Self,
@@ -99,10 +120,21 @@ impl ConfigsImage {
         name: &Arc<str>,
         value: Option<&Arc<str>>,
     ) {
+        let removed = resource.entry_bytes(name, self.value(resource, name));
+        self.account(resource, removed, resource.entry_bytes(name, value));
         match value {
             Some(value) => self.set(resource, name, value),
             None => self.remove(resource, name),
         }
+    }
+
+    fn account(&mut self, resource: &ConfigResource, removed: usize, added: usize) {
+        let total = match resource.kind {
+            ConfigResourceType::Topic => &mut self.topic_bytes,
+            ConfigResourceType::Group => &mut self.group_bytes,
+            ConfigResourceType::Broker | ConfigResourceType::ClientMetrics => return,
+        };
+        *total = *total + added - removed;
     }
 
     fn set(&mut self, resource: &ConfigResource, name: &Arc<str>, value: &Arc<str>) {
@@ -118,6 +150,8 @@ impl ConfigsImage {
     }
 
     pub(super) fn remove_all(&mut self, resource: &ConfigResource) {
-        self.by_resource.remove(resource);
+        let Some(configs) = self.by_resource.remove(resource) else { return };
+        let sizes = configs.iter().map(|(name, value)| resource.entry_bytes(name, Some(value)));
+        self.account(resource, sizes.sum(), 0);
     }
 }

@@ -49,6 +49,15 @@ pub struct DelegationToken {
 /// settings.
 const REMOVED_MAX: usize = 100_000;
 
+/// The estimated memory of a delegation token, and of each principal in it, apart from the principals' names.
+const TOKEN_OVERHEAD_BYTES: usize = 224;
+const PRINCIPAL_OVERHEAD_BYTES: usize = 48;
+
+/// Starts the ID of a token whose requester is a user in the JAAS configuration. The controller does not see that
+/// configuration, so each broker checks that the user still exists. The ID carries the mark because the record format has
+/// no field for it. Other IDs are base64 and never contain a dot.
+pub(crate) const JAAS_TOKEN_PREFIX: &str = "jaas.";
+
 /// All access control entries by id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclsImage {
@@ -77,6 +86,9 @@ pub struct ScramShape {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DelegationTokensImage {
     by_id: OrdMap<Arc<str>, Arc<DelegationToken>>,
+    /// Requesters without tokens have no entry.
+    bytes_by_requester: OrdMap<Arc<str>, usize>,
+    bytes: usize,
 }
 
 impl ScramCredential {
@@ -225,6 +237,27 @@ impl DelegationToken {
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.max_timestamp_ms < now_ms || self.expiration_timestamp_ms < now_ms
     }
+
+    /// Returns whether the requester authenticated as a user in the JAAS configuration, usually with SASL/PLAIN.
+    pub fn is_from_jaas_user(&self) -> bool {
+        self.token_id.starts_with(JAAS_TOKEN_PREFIX)
+    }
+
+    /// Returns whether `principal` is the owner or a renewer, which may renew and expire the token.
+    pub fn is_managed_by(&self, principal: &str) -> bool {
+        *self.owner == *principal || self.renewers.iter().any(|renewer| **renewer == *principal)
+    }
+
+    /// Returns the accounted size in bytes of a token that names these principals.
+    pub fn size_of<'a>(principals: impl IntoIterator<Item = &'a str>) -> usize {
+        let sizes = principals.into_iter().map(|name| PRINCIPAL_OVERHEAD_BYTES + name.len());
+        TOKEN_OVERHEAD_BYTES + sizes.sum::<usize>()
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        let principals = [&self.owner, &self.requester].into_iter().chain(&self.renewers);
+        Self::size_of(principals.map(|principal| &**principal))
+    }
 }
 
 impl DelegationTokensImage {
@@ -237,12 +270,32 @@ impl DelegationTokensImage {
         self.by_id.values()
     }
 
+    /// Returns the accounted size of all tokens, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the accounted size of the tokens that `requester` created, in bytes.
+    pub fn bytes_of(&self, requester: &str) -> usize {
+        self.bytes_by_requester.get(requester).copied().unwrap_or(0)
+    }
+
     pub(super) fn set(&mut self, token: &DelegationToken) {
+        self.remove(&token.token_id);
+        self.bytes += token.size();
+        *self.bytes_by_requester.entry(token.requester.clone()).or_default() += token.size();
         self.by_id.insert(token.token_id.clone(), Arc::new(token.clone()));
     }
 
     /// Removing what is not there changes nothing, as in Kafka.
     pub(super) fn remove(&mut self, token_id: &Arc<str>) {
-        self.by_id.remove(token_id);
+        let Some(token) = self.by_id.remove(token_id) else { return };
+        self.bytes -= token.size();
+        let remaining = self.bytes_of(&token.requester) - token.size();
+        if remaining == 0 {
+            self.bytes_by_requester.remove(&token.requester);
+        } else {
+            self.bytes_by_requester.insert(token.requester.clone(), remaining);
+        }
     }
 }

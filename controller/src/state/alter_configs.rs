@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
+use super::limits::Usage;
 use super::{Context, RECORDS_PER_USER_OP_MAX, elections, topic_name};
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ApiError, ConfigChange, ConfigOperation, ConfigOperations,
@@ -33,9 +34,13 @@ pub(super) fn decide(
         *times.entry(&change.resource).or_default() += 1;
     }
     let mut results = Vec::with_capacity(request.changes.len());
+    let mut usage = Usage::new(image, context);
     for change in &request.changes {
         let result = if times.get(&change.resource) == Some(&1) {
+            let before = out.len();
             alter(image, change, context, out)
+                .and_then(|()| usage.try_add(&out[before..]))
+                .inspect_err(|_| out.truncate(before))
         } else {
             Err(invalid_request("Each resource must appear at most once."))
         };
@@ -73,10 +78,8 @@ fn alter(
 
     let mut proposed = existing.clone();
     for (name, value) in &changes {
+        value.as_deref().map_or(Ok(()), check_value_length)?;
         match value {
-            Some(value) if value.encode_utf16().count() > VALUE_LENGTH_MAX => {
-                return Err(ApiError::new(ErrorCode::InvalidConfig, VALUE_TOO_LONG));
-            }
             Some(value) => proposed.insert(name.clone(), value.clone()),
             None => proposed.remove(name),
         };
@@ -95,6 +98,14 @@ fn alter(
         if resource.kind == ConfigResourceType::Broker || existing.get(&name) != value.as_ref() {
             out.push(MetadataRecord::Config { resource: resource.clone(), name, value });
         }
+    }
+    Ok(())
+}
+
+/// Rejects a config value that is longer than Kafka allows.
+pub(super) fn check_value_length(value: &str) -> Result<(), ApiError> {
+    if value.encode_utf16().count() > VALUE_LENGTH_MAX {
+        return Err(ApiError::new(ErrorCode::InvalidConfig, VALUE_TOO_LONG));
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 
 use super::create_topics::{assigned_partition, new_partition};
+use super::limits::Usage;
 use super::random::SeededRandom;
 use super::{Context, RECORDS_PER_USER_OP_MAX, placement};
 use crate::command::{ApiError, CreatePartitionsResult, NewPartitions};
@@ -38,11 +39,13 @@ pub(super) fn decide(
             .collect();
     }
     let mut results = Vec::with_capacity(topics.len());
+    let mut usage = Usage::new(image, context);
     for topic in topics {
         let result = match times.get(&topic.name) {
             Some(1) => {
                 let before = out.len();
                 let added = add_partitions(image, topic, context, &mut random, out);
+                let added = added.and_then(|()| usage.try_add(&out[before..]));
                 let paid = added.and_then(|()| purse.pay(out.len() - before));
                 if paid.is_err() {
                     out.truncate(before);

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 use protocol_codec::Uuid;
 
+use super::alter_configs::check_value_length;
+use super::limits::Usage;
 use super::placement;
 use super::random::SeededRandom;
 use super::{Context, RECORDS_PER_USER_OP_MAX, topic_name};
@@ -37,6 +39,7 @@ pub(super) fn decide(
 
     let mut results = Vec::with_capacity(request.topics.len());
     let mut last_results = Vec::new();
+    let mut usage = Usage::new(image, context);
     for topic in &request.topics {
         match times.get(&topic.name) {
             Some(1) if &*topic.name == topic_name::CLUSTER_METADATA_TOPIC => {
@@ -47,6 +50,10 @@ pub(super) fn decide(
                 let before = out.len();
                 let created = create(image, request, topic, context, &mut random, out);
                 let result = created.and_then(|created| {
+                    // Groups and transactions must keep working when other topics have reached a limit.
+                    if context.rules.internal_replication_factor(&topic.name).is_none() {
+                        usage.try_add(&out[before..])?;
+                    }
                     purse.pay(usize::try_from(created.num_partitions).unwrap_or(0))?;
                     Ok(created)
                 });
@@ -160,6 +167,7 @@ fn checked_configs(topic: &NewTopic, context: &Context<'_>) -> Result<ConfigMap,
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
         .collect();
+    configs.values().try_for_each(|value| check_value_length(value))?;
     if !configs.is_empty() {
         let resource = ConfigResource::topic(topic.name.clone());
         context.rules.validate(&resource, &configs, &ConfigMap::new())?;

@@ -1,26 +1,47 @@
 //! Delegation tokens: who may make them last longer, and when they end. Nobody may prolong one beyond the time
 //! that it was made with.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
 use super::Context;
 use super::random::SeededRandom;
-use crate::command::{ApiError, ChangeDelegationToken, CreateDelegationToken, TokenChange};
+use crate::command::{
+    ApiError, ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
+};
+use crate::fair_share::FairShare;
 use crate::image::MetadataImage;
-use crate::image::security::DelegationToken;
+use crate::image::security::{DelegationToken, JAAS_TOKEN_PREFIX};
 use crate::record::MetadataRecord;
 
+/// The prefix of the principals that authenticate with SCRAM.
+const USER_PREFIX: &str = "User:";
+
 pub(super) fn create(
+    image: &MetadataImage,
     request: &CreateDelegationToken,
     context: &Context<'_>,
     out: &mut Vec<MetadataRecord>,
-) -> DelegationToken {
+) -> Result<DelegationToken, ApiError> {
+    let prefix = match request.requester_credential {
+        RequesterCredential::Scram(mechanism) => {
+            // A request that was in flight when its user was deleted must not leave a token behind.
+            let user = request.requester.strip_prefix(USER_PREFIX);
+            if user.and_then(|user| image.scram.get(user, mechanism)).is_none() {
+                let code = ErrorCode::DelegationTokenRequestNotAllowed;
+                return Err(ApiError::new(code, "The requester's SCRAM credential was deleted."));
+            }
+            ""
+        }
+        RequesterCredential::Jaas => JAAS_TOKEN_PREFIX,
+        RequesterCredential::External => "",
+    };
     let now = context.now_ms;
     let max_timestamp_ms = now.saturating_add(request.max_lifetime_ms);
     let token = DelegationToken {
-        token_id: SeededRandom::new(context.seed).topic_id().to_string().into(),
+        token_id: format!("{prefix}{}", SeededRandom::new(context.seed).topic_id()).into(),
         owner: request.owner.clone(),
         requester: request.requester.clone(),
         renewers: request.renewers.clone(),
@@ -28,8 +49,45 @@ pub(super) fn create(
         max_timestamp_ms,
         expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(request.expiry_time_ms)),
     };
+    check_share(image, &token, context)?;
     out.push(MetadataRecord::DelegationToken(token.clone()));
-    token
+    Ok(token)
+}
+
+/// Checks that `token` fits into its requester's share. Charging the owner instead would give a principal with
+/// `CreateTokens` a new share for each name that it makes up.
+fn check_share(
+    image: &MetadataImage,
+    token: &DelegationToken,
+    context: &Context<'_>,
+) -> Result<(), ApiError> {
+    let held = image.delegation_tokens.bytes_of(&token.requester);
+    let mut share = FairShare::new(context.rules.metadata_limits().delegation_token_bytes);
+    share.charge(&"requester", held);
+    share.charge(&"others", image.delegation_tokens.bytes() - held);
+    share.check(&"requester", token.size()).map_err(|exceeded| {
+        let message = format!(
+            "Too many delegation tokens: {exceeded}. Expire unused tokens, or raise \
+             barnabas.metadata.max.delegation.token.bytes on the controllers."
+        );
+        ApiError::new(ErrorCode::PolicyViolation, message)
+    })
+}
+
+/// Removes the tokens that the deleted SCRAM `users` own or requested. A requester also knows the token's secret.
+pub(super) fn remove_of_users(
+    image: &MetadataImage,
+    users: &BTreeSet<&str>,
+    out: &mut Vec<MetadataRecord>,
+) {
+    let is_deleted = |principal: &str| {
+        principal.strip_prefix(USER_PREFIX).is_some_and(|user| users.contains(user))
+    };
+    for token in image.delegation_tokens.iter() {
+        if is_deleted(&token.owner) || is_deleted(&token.requester) {
+            out.push(MetadataRecord::RemoveDelegationToken { token_id: token.token_id.clone() });
+        }
+    }
 }
 
 /// Says when the token expires now.
@@ -44,8 +102,8 @@ pub(super) fn change(
         return refused(ErrorCode::DelegationTokenNotFound);
     };
     let now = context.now_ms;
-    let is_his = token.owner == request.requester || token.renewers.contains(&request.requester);
-    let mismatch = (!is_his).then_some(ErrorCode::DelegationTokenOwnerMismatch);
+    let is_allowed = token.is_managed_by(&request.requester);
+    let mismatch = (!is_allowed).then_some(ErrorCode::DelegationTokenOwnerMismatch);
     let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
     // Which of two reasons is named is Kafka's choice.
     let (refusal, period_ms) = match request.change {

@@ -1,12 +1,12 @@
 //! AlterUserScramCredentials: which changes of credentials are made. Each user's is judged by itself, and
 //! one request changes each user once, as in Kafka.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
-use super::RECORDS_PER_USER_OP_MAX;
+use super::{RECORDS_PER_USER_OP_MAX, delegation_tokens};
 use crate::command::{
     AlterUserScramCredentials, ApiError, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
     SCRAM_SHA_512, ScramDeletion, UserResult,
@@ -40,6 +40,18 @@ pub(super) fn decide(
             .into_keys()
             .map(|user| UserResult { user, result: result.clone() })
             .collect();
+    }
+    // A user that keeps a credential for the other mechanism is not deleted.
+    let deleted: BTreeSet<&str> = judged
+        .iter()
+        .filter(|(_, result)| {
+            matches!(result, Ok(MetadataRecord::RemoveUserScramCredential { .. }))
+        })
+        .map(|(user, _)| &**user)
+        .filter(|user| image.scram.of_user(user).count() == 1)
+        .collect();
+    if !deleted.is_empty() {
+        delegation_tokens::remove_of_users(image, &deleted, out);
     }
     let mut answer = |(user, result): (_, Result<_, _>)| {
         let result = result.map(|record| out.push(record));

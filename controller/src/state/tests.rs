@@ -95,6 +95,10 @@ impl Cluster {
             self.rules.min_insync_replicas = min.parse().unwrap();
             return String::new();
         }
+        if let Some(limit) = line.strip_prefix("limits ") {
+            self.rules.metadata_limit = Some(limit.parse().unwrap());
+            return String::new();
+        }
         let command = parse::command(line, &self.image);
         let outcome = self.decide(&command);
         let mut text = print::outcome(&outcome);

@@ -10,6 +10,7 @@ mod decompression;
 mod delegation_tokens;
 mod harness;
 mod matrix;
+mod metadata_limits;
 mod metrics;
 mod oauth;
 mod page;

@@ -32,6 +32,17 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.log.level").default("info").valid(Valid::LogLevels).acted(
         "Which log lines are written: a level (off, error, warn, info, debug, trace), or levels by \
          module such as info,broker::group=debug."),
+    long("barnabas.metadata.max.config.bytes").default("33554432").min(1).acted(
+        "The maximum size of all topic configs, and separately of all group configs. A config counts as its \
+         resource name, key and value plus 96 bytes. Set it on the controllers, and keep their \
+         socket.request.max.bytes above the size of a metadata snapshot."),
+    // The maximum keeps the removal of all tokens of a deleted user within one metadata log entry (8 MiB).
+    long("barnabas.metadata.max.delegation.token.bytes").default("16777216").range(1, 67_108_864).acted(
+        "The maximum size of all delegation tokens. A typical token counts as 400 bytes, and one requester can \
+         use three quarters of the space that the others leave. Set it on the controllers."),
+    long("barnabas.metadata.max.partitions.per.broker").default("50000").min(1).acted(
+        "Limits the partitions of the cluster, not counting replicas, to this number times the number of \
+         registered brokers. Internal topics are always created. Set it on the controllers."),
     long("barnabas.scrub.bytes.per.second").default("8388608").min(1).acted(
         "How fast the scrub reads sealed files, over all log directories."),
     long("barnabas.scrub.interval.ms").default("604800000").min(-1).acted(

@@ -26,6 +26,7 @@ use crate::logging::repeats::{self, Client};
 use crate::metrics::security::BY_NOTHING;
 use crate::metrics::{LoginMetrics, LoginOutcome};
 use crate::security::Principal;
+use crate::security::delegation_tokens::is_orphaned;
 use crate::security::oauth::{OauthServer, Validators};
 
 /// What of a refusal's reason is said in the log. It may repeat what the client has sent.
@@ -149,10 +150,16 @@ impl Authenticator {
             return self.revocations.still_valid(credential, as_of);
         };
         // Its end may have been moved up since it was shown.
-        match self.image.load().delegation_tokens.get(id) {
-            Some(token) if !token.is_expired(wall_ms()) => Ok(as_of),
-            _ => Err(Revoked),
+        let image = self.image.load();
+        let token = image.delegation_tokens.get(id).ok_or(Revoked)?;
+        // The users can only change together with the metadata.
+        let position = image.last_applied.index;
+        if token.is_expired(wall_ms())
+            || (position > as_of && is_orphaned(token, &image, &self.config.load()))
+        {
+            return Err(Revoked);
         }
+        Ok(position)
     }
 
     /// Counts a handshake that begins nothing.

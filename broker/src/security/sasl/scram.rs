@@ -144,7 +144,7 @@ impl Challenged {
                     "wrong secret; delegation.token.secret.key must be the same on all nodes"
                 }
                 (false, true) => {
-                    "there is no such delegation token, or no delegation.token.secret.key"
+                    "the delegation token does not exist, its requester was removed, or delegation.token.secret.key is not set"
                 }
             })
             .at_user(login.is_some())),

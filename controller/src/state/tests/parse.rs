@@ -11,8 +11,8 @@ use crate::command::{
     ConfigOperation, ConfigOperations, CreateDelegationToken, CreateTopics, ElectionType,
     FeatureUpdate, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
     NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
-    ReplicaDirectory, ReportLogs, ScramDeletion, TokenChange, TopicRef, UpdateFeatures,
-    UpgradeType,
+    ReplicaDirectory, ReportLogs, RequesterCredential, ScramDeletion, TokenChange, TopicRef,
+    UpdateFeatures, UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -80,6 +80,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
             filters: words.split(|word| *word == "|").map(acl_filter).collect(),
         },
         "token" => Command::CreateDelegationToken(token(&words)),
+        "scram-token" => Command::CreateDelegationToken(scram_token(&words)),
         "change-token" => Command::ChangeDelegationToken(change_token(&words, image)),
         "expire-tokens" => Command::RemoveExpiredTokens,
         "scram" => Command::AlterUserScramCredentials(scram(&words)),
@@ -88,6 +89,15 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
             validate_only: false,
         }),
         other => panic!("unknown command {other}"),
+    }
+}
+
+/// `REQUESTER ...`: like [`token`], for a requester that authenticated with SCRAM-SHA-256.
+fn scram_token(words: &[&str]) -> CreateDelegationToken {
+    CreateDelegationToken {
+        requester: words[0].into(),
+        requester_credential: RequesterCredential::Scram(1),
+        ..token(&words[1..])
     }
 }
 
@@ -133,6 +143,7 @@ fn token(words: &[&str]) -> CreateDelegationToken {
         renewers: words[3..].iter().map(|word| (*word).into()).collect(),
         max_lifetime_ms: number(words[1]),
         expiry_time_ms: number(words[2]),
+        requester_credential: RequesterCredential::External,
     }
 }
 
@@ -435,8 +446,7 @@ fn new_topic(words: &[&str]) -> NewTopic {
                     })
                     .collect();
             }
-            Some((name, value)) => topic.configs.push((name.into(), Some(value.into()))),
-            None => topic.configs.push(((*word).into(), None)),
+            _ => topic.configs.push(setting(word)),
         }
     }
     topic

@@ -87,6 +87,9 @@ pub(super) fn outcome(outcome: &Outcome) -> String {
             let (expires, max) = (token.expiration_timestamp_ms, token.max_timestamp_ms);
             writeln!(out, "token of {}: until {expires}, at most {max}", token.owner).unwrap();
         }
+        Outcome::DelegationTokenRejected(error) => {
+            line(&mut out, "token", &Err::<(), _>(error.clone()), |()| ok());
+        }
         Outcome::ChangeDelegationToken(result) => {
             line(&mut out, "token", result, |expires| format!("until {expires}"));
         }

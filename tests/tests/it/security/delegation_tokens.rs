@@ -1,6 +1,8 @@
 //! Delegation tokens: `kafka-delegation-tokens` makes and ends them, Java's client and franz-go log in with them, and
 //! only some may have them made and see them. The same by Barnabas and by Kafka.
 
+mod limits;
+mod revocation;
 mod rights;
 
 use std::process::Command;

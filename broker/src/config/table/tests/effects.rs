@@ -308,6 +308,10 @@ const SHOWN: &[(&str, &str, &str)] = &[
     ("delegation.token.expiry.check.interval.ms delegation.token.expiry.time.ms \
       delegation.token.max.lifetime.ms delegation.token.secret.key",
      "tests/tests/it/security/delegation_tokens/rights.rs", "who_may_have_tokens_made_and_sees_them"),
+    ("barnabas.metadata.max.config.bytes barnabas.metadata.max.partitions.per.broker",
+     "tests/tests/it/security/metadata_limits.rs", "partitions_and_configs_are_limited"),
+    ("barnabas.metadata.max.delegation.token.bytes",
+     "tests/tests/it/security/delegation_tokens/limits.rs", "tokens_are_limited_in_size_and_per_requester"),
     ("barnabas.add.scram",
      "tests/tests/it/security/users.rs", "a_cluster_gets_the_users_that_are_given"),
     ("barnabas.scrub.bytes.per.second",

@@ -71,9 +71,13 @@ impl ScramUsers for KnownUsers {
     }
 
     fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)> {
-        let secret = TokenSecret::of_sasl(&self.authenticator.config.load())?;
+        let config = self.authenticator.config.load();
+        let secret = TokenSecret::of_sasl(&config)?;
         let image = self.authenticator.image.load();
         let token = image.delegation_tokens.get(id)?;
+        if delegation_tokens::is_orphaned(token, &image, &config) {
+            return None;
+        }
         Some((secret.scram_keys(id, mechanism), delegation_tokens::login(token)))
     }
 

@@ -27,5 +27,8 @@ fn row(api: &'static Api) -> Row {
     // Nobody here has logged in, so these are refused before. `security/delegation_tokens.rs` asks them.
     questions
         .retain(|(_, kind)| ![ResourceType::DelegationToken, ResourceType::User].contains(kind));
+    if api.key == ApiKey::ExpireDelegationToken {
+        questions.clear();
+    }
     Row { name: api.key.name(), versions: api.versions.clone(), questions }
 }

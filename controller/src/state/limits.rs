@@ -1,0 +1,92 @@
+//! Enforces the [`MetadataLimits`] on partitions and configs.
+//!
+//! Only growth is rejected, so a cluster that is above a limit loads its metadata and can still shrink it. The metadata
+//! does not record which principal created a topic or a config, so these limits are not per principal.
+
+use protocol_codec::ErrorCode;
+
+use super::Context;
+use crate::command::ApiError;
+use crate::config_rules::MetadataLimits;
+use crate::image::MetadataImage;
+use crate::image::configs::ConfigResourceType;
+use crate::record::MetadataRecord;
+
+/// The size of the metadata, including the changes of one command that were accepted so far.
+pub(super) struct Usage<'a> {
+    image: &'a MetadataImage,
+    limits: MetadataLimits,
+    totals: Totals,
+}
+
+#[derive(Clone, Copy)]
+struct Totals {
+    partitions: usize,
+    topic_config_bytes: usize,
+    group_config_bytes: usize,
+}
+
+impl<'a> Usage<'a> {
+    pub(super) fn new(image: &'a MetadataImage, context: &Context<'_>) -> Self {
+        let totals = Totals {
+            partitions: image.topics.partition_count(),
+            topic_config_bytes: image.configs.topic_bytes(),
+            group_config_bytes: image.configs.group_bytes(),
+        };
+        Self { image, limits: context.rules.metadata_limits(), totals }
+    }
+
+    /// Adds the records of one topic or config resource. A command must not add a resource twice.
+    ///
+    /// # Errors
+    /// Returns `POLICY_VIOLATION` and adds nothing if the records increase a total beyond its limit.
+    pub(super) fn try_add(&mut self, records: &[MetadataRecord]) -> Result<(), ApiError> {
+        let (old, new) = (self.totals, self.totals_with(records));
+        let brokers = self.image.brokers.len();
+        let limit = self.limits.partitions_per_broker.saturating_mul(brokers);
+        if new.partitions > old.partitions.max(limit) {
+            let message = format!(
+                "The cluster would have {} partitions, but the limit is {limit} for {brokers} broker(s). \
+                 Delete topics, or raise barnabas.metadata.max.partitions.per.broker on the controllers.",
+                new.partitions
+            );
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+        }
+        let limit = self.limits.config_bytes;
+        for (kind, old, new) in [
+            ("topic", old.topic_config_bytes, new.topic_config_bytes),
+            ("group", old.group_config_bytes, new.group_config_bytes),
+        ] {
+            if new > old.max(limit) {
+                let message = format!(
+                    "All {kind} configs would take {new} bytes, but the limit is {limit}. Delete unused \
+                     configs, or raise barnabas.metadata.max.config.bytes on the controllers."
+                );
+                return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+            }
+        }
+        self.totals = new;
+        Ok(())
+    }
+
+    fn totals_with(&self, records: &[MetadataRecord]) -> Totals {
+        let mut totals = self.totals;
+        for record in records {
+            match record {
+                MetadataRecord::Partition { .. } => totals.partitions += 1,
+                MetadataRecord::Config { resource, name, value } => {
+                    let total = match resource.kind {
+                        ConfigResourceType::Topic => &mut totals.topic_config_bytes,
+                        ConfigResourceType::Group => &mut totals.group_config_bytes,
+                        // These need AlterConfigs on the cluster, which is equivalent to being a super user.
+                        ConfigResourceType::Broker | ConfigResourceType::ClientMetrics => continue,
+                    };
+                    *total += resource.entry_bytes(name, value.as_ref());
+                    *total -= resource.entry_bytes(name, self.image.configs.value(resource, name));
+                }
+                _ => {}
+            }
+        }
+        totals
+    }
+}
