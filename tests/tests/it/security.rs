@@ -23,3 +23,4 @@ mod streams_topics;
 mod tls;
 mod tls_algorithms;
 pub(crate) mod users;
+mod x509;

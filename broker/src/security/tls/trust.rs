@@ -2,14 +2,19 @@
 //!
 //! - A certificate that lies itself in the truststore is believed, whatever else it says.
 //! - Only authorities vouch for others. Who lies in the truststore for himself does not: webpki would let him.
-//! - webpki validates the other certificates. Unlike Java, it rejects X.509 version 1, a CA certificate used as a
-//!   leaf, SHA-1, and critical certificate policies. `chain.rs` validates a rejected chain again.
+//! - Every other certificate must pass the checks in `rules.rs`, which Java makes and webpki omits.
+//! - webpki then validates the chain. If it rejects a chain that has a [`LegacyFeature`], `chain.rs` validates it instead.
+//!
+//! `tests/tests/it/security/x509.rs` compares the results with Java's.
 
 mod chain;
+mod rules;
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
@@ -17,6 +22,12 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+
+use self::chain::LegacyFeature;
+use super::name;
+
+/// The number of subjects with legacy certificates that are logged for one truststore.
+const LOGGED_SUBJECTS_MAX: usize = 1000;
 
 /// Where systems keep the authorities that they believe: Debian, Red Hat, SUSE, Alpine.
 const OF_MACHINE: [&str; 4] = [
@@ -41,6 +52,7 @@ pub(super) struct Trust {
     /// webpki's judge of clients. None: it can use no certificate of the truststore.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     provider: Arc<CryptoProvider>,
+    logged_subjects: Mutex<HashSet<String>>,
 }
 
 #[derive(Debug)]
@@ -56,7 +68,7 @@ impl Anchor {
         let (_, parsed) = X509Certificate::from_der(&certificate).ok()?;
         let subject = parsed.subject().as_raw().to_vec();
         let is_authority = match parsed.version() {
-            X509Version::V3 => chain::is_authority(&parsed),
+            X509Version::V3 => rules::is_authority(&parsed),
             // Older ones do not say. An authority has signed itself.
             _ => parsed.issuer().as_raw() == subject,
         };
@@ -75,7 +87,8 @@ impl Trust {
         roots.add_parsable_certificates(authorities.map(|anchor| anchor.certificate.clone()));
         let roots = Arc::new(roots);
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        Self { anchors, roots, clients: clients.build().ok(), provider: provider.clone() }
+        let (clients, provider) = (clients.build().ok(), provider.clone());
+        Self { anchors, roots, clients, provider, logged_subjects: Mutex::default() }
     }
 
     /// The file with the authorities that this machine believes.
@@ -105,7 +118,45 @@ impl Trust {
         if self.anchors.iter().any(|anchor| anchor.certificate == *certificate) {
             return Ok(());
         }
-        let webpkis = match peer {
+        let leaf = rules::parse(certificate)?;
+        rules::check_leaf(peer, &leaf)?;
+        let (intermediates, unusable) = rules::usable_intermediates(&leaf, intermediates);
+        let Err(error) = self.verify_with_webpki(peer, certificate, &intermediates, now) else {
+            return Ok(());
+        };
+        match chain::validate_legacy(&self.anchors, peer, &leaf, &intermediates, now) {
+            Ok(feature) => {
+                self.log_legacy_use(&leaf, feature);
+                Ok(())
+            }
+            Err(reason) => Err(match (reason.unwrap_or(error), unusable) {
+                (Error::InvalidCertificate(CertificateError::UnknownIssuer), Some(cause)) => cause,
+                (error, _) => error,
+            }),
+        }
+    }
+
+    /// Logs a warning the first time that a subject is accepted with a legacy chain.
+    fn log_legacy_use(&self, leaf: &X509Certificate<'_>, feature: LegacyFeature) {
+        let subject = format!("{:.200}", name::rfc2253(leaf.subject()));
+        let mut logged = self.logged_subjects.lock();
+        if logged.len() < LOGGED_SUBJECTS_MAX && logged.insert(subject.clone()) {
+            drop(logged);
+            tracing::warn!(
+                "Accepted the certificate of {subject:?} with the legacy X.509 validator because its chain has \
+                 {feature}. Reissue the affected certificate so that the standard validator accepts it."
+            );
+        }
+    }
+
+    fn verify_with_webpki(
+        &self,
+        peer: PeerRole,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match peer {
             PeerRole::Client => self.judge_client(certificate, intermediates, now),
             PeerRole::Server => ParsedCertificate::try_from(certificate).and_then(|parsed| {
                 let algorithms = self.provider.signature_verification_algorithms.all;
@@ -117,11 +168,7 @@ impl Trust {
                     algorithms,
                 )
             }),
-        };
-        webpkis.or_else(|error| {
-            let javas = chain::judge(&self.anchors, peer, certificate, intermediates, now);
-            javas.map_err(|own| own.unwrap_or(error))
-        })
+        }
     }
 
     fn judge_client(

@@ -63,6 +63,35 @@ pub(super) enum Unsupported {
          the qualifiers, or mark the extension as not critical"
     )]
     PolicyQualifiers,
+    #[error(
+        "a certificate in the peer's chain has the unsupported critical extension {0}; reissue it without the \
+         extension, or mark the extension as not critical"
+    )]
+    CriticalExtension(String),
+    #[error(
+        "a certificate in the peer's chain requires an explicit policy or maps anyPolicy, which is not supported; \
+         if it is a CA certificate, add it to the truststore"
+    )]
+    PolicyConstraints,
+    #[error(
+        "the key usage of the peer's certificate lacks digitalSignature; reissue it with that usage"
+    )]
+    KeyUsage,
+    #[error(
+        "the Netscape certificate type of the peer's certificate does not allow its TLS role; reissue it without \
+         nsCertType"
+    )]
+    NetscapeCertType,
+    #[error(
+        "an issuer in the peer's chain is not a CA; it needs X.509 version 3, the basic constraint CA:TRUE and, if \
+         it has a key usage, keyCertSign"
+    )]
+    NotCa,
+    #[error(
+        "the name constraints of a CA in the peer's chain do not permit the subject of a certificate below it; \
+         reissue that certificate with a permitted subject alternative name"
+    )]
+    SubjectNotPermitted,
 }
 
 impl From<Unsupported> for Error {
@@ -115,10 +144,11 @@ fn rsa_bits(key: &[u8]) -> Option<usize> {
     Some(first_bits + 8 * significant.count())
 }
 
-fn name(oid: &Oid<'_>) -> String {
+/// Returns the short name of `oid`, or its dotted form if it is unknown.
+pub(super) fn name(oid: &Oid<'_>) -> String {
     match oid2sn(oid, oid_registry()) {
         Ok(name) => name.to_owned(),
         Err(_) if oid.as_bytes().len() <= OID_BYTES_MAX => oid.to_id_string(),
-        Err(_) => "an unknown algorithm".to_owned(),
+        Err(_) => "an unknown identifier".to_owned(),
     }
 }

@@ -183,7 +183,7 @@ fn the_log_names_the_reason_for_rejecting_a_client() {
         ("cert=md5", "is signed with md5WithRSAEncryption"),
         ("cert=long-salt", "rsa_pss_saltlen:digest"),
         ("cert=qualified", "critical certificate policies with qualifiers"),
-        ("cert=unknown", "UnsupportedCriticalExtension"),
+        ("cert=unknown", "unsupported critical extension 1.2.3.5"),
         ("cert=pss tls=1_2", "RSA-PSS before TLS 1.3"),
         ("cert=rsa tls=1_2 ciphers=ECDHE-RSA-AES128-SHA256", "CBC cipher suites"),
         (

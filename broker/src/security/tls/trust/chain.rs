@@ -1,58 +1,105 @@
-//! The second look at a certificate that webpki refuses: the same questions, with Java's answers to those of
-//! form.
+//! The fallback validator for chains that Java accepts and that webpki rejects because of a [`LegacyFeature`].
 //!
-//! Every certificate is in its time, signed by the next one, and the last by one of the truststore. What
-//! signs others is an authority of X.509 version 3 that may do so. Anything critical that is not understood
-//! here refuses: a name constraint, for example, which is webpki's business alone.
+//! It accepts no chain without such a feature. The caller has applied `rules.rs` to every certificate. This file repeats
+//! webpki's part: signatures, validity periods, path lengths and the extended key usage of CAs. It does not implement name
+//! constraints, so it rejects every chain that has them.
+
+use std::fmt;
 
 use rustls::{CertificateError, Error};
 use rustls_pki_types::{CertificateDer, UnixTime};
-use x509_parser::extensions::{ParsedExtension, PolicyInformation};
-use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Version};
+use x509_parser::oid_registry::{
+    OID_PKCS1_RSAENCRYPTION, OID_PKCS1_SHA1WITHRSA, OID_X509_EXT_CERTIFICATE_POLICIES,
+};
+use x509_parser::prelude::{ASN1Time, X509Certificate, X509Version};
 
-use super::{Anchor, PeerRole};
+use super::{Anchor, PeerRole, rules};
 use crate::security::tls::provider::{SIGNATURE_ALGORITHMS, key_algorithm, signature_algorithm};
-use crate::security::tls::unsupported::{self, Unsupported};
+use crate::security::tls::unsupported;
 
 /// Certificates between the peer's and that of the truststore. What costs time here is the signatures.
 const INTERMEDIATES_MAX: usize = 6;
 
+/// A property of a certificate that Java accepts and webpki rejects.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LegacyFeature {
+    Version1,
+    CaAsLeaf,
+    Sha1Signature,
+    CriticalPolicies,
+    AnyExtendedKeyUsage,
+}
+
+impl LegacyFeature {
+    fn of(certificate: &X509Certificate<'_>, peer: PeerRole, is_leaf: bool) -> Option<Self> {
+        let policies = certificate.get_extension_unique(&OID_X509_EXT_CERTIFICATE_POLICIES);
+        let usage = certificate.extended_key_usage().ok().flatten();
+        if is_leaf && certificate.version() == X509Version::V1 {
+            Some(Self::Version1)
+        } else if is_leaf && certificate.is_ca() {
+            Some(Self::CaAsLeaf)
+        } else if certificate.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA {
+            Some(Self::Sha1Signature)
+        } else if policies.ok().flatten().is_some_and(|policies| policies.critical) {
+            Some(Self::CriticalPolicies)
+        } else if usage
+            .is_some_and(|usage| usage.value.any && !rules::lists_role(usage.value, peer))
+        {
+            Some(Self::AnyExtendedKeyUsage)
+        } else {
+            None
+        }
+    }
+}
+
+impl fmt::Display for LegacyFeature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Version1 => "an X.509 version 1 certificate",
+            Self::CaAsLeaf => "a CA certificate as its leaf",
+            Self::Sha1Signature => "a SHA-1 signature",
+            Self::CriticalPolicies => "critical certificate policies",
+            Self::AnyExtendedKeyUsage => "anyExtendedKeyUsage instead of clientAuth or serverAuth",
+        })
+    }
+}
+
+/// Validates a chain that webpki has rejected, and returns its first legacy feature.
+///
 /// # Errors
-/// Why not, if this look says more than webpki's.
-pub(super) fn judge(
+/// Returns the reason for the rejection, or `None` if the caller should report webpki's error.
+pub(super) fn validate_legacy(
     anchors: &[Anchor],
     peer: PeerRole,
-    certificate: &CertificateDer<'_>,
+    leaf: &X509Certificate<'_>,
     intermediates: &[CertificateDer<'_>],
     now: UnixTime,
-) -> Result<(), Option<Error>> {
-    let parse = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed).ok();
-    let mut link = parse(certificate.as_ref()).ok_or(None)?;
-    is_for(peer, &link)?;
+) -> Result<LegacyFeature, Option<Error>> {
+    let candidates = intermediates.iter().take(INTERMEDIATES_MAX);
+    let candidates: Vec<_> = candidates.filter_map(|der| rules::parse(der).ok()).collect();
+    let (mut link, mut feature) = (leaf, None);
     for below in 0..=INTERMEDIATES_MAX {
-        in_time(&link, now)?;
-        only_known(&link)?;
+        in_time(link, now)?;
+        rules::check_extended_key_usage(peer, link)?;
+        feature = feature.or(LegacyFeature::of(link, peer, below == 0));
         let issuer = link.issuer().as_raw();
         let named = anchors.iter().filter(|one| one.is_authority && one.subject == issuer);
-        let named: Vec<_> = named.filter_map(|one| parse(one.certificate.as_ref())).collect();
-        if named.iter().any(|anchor| limits_no_names(anchor) && is_signed_by(&link, anchor)) {
-            return Ok(());
+        let named: Vec<_> = named.filter_map(|one| rules::parse(&one.certificate).ok()).collect();
+        if named.iter().any(|anchor| limits_no_names(anchor) && is_signed_by(link, anchor)) {
+            return feature.ok_or(None);
         }
-        let unknown = match named.first() {
-            Some(anchor) => unsupported::signature(&link, anchor),
-            None => Some(CertificateError::UnknownIssuer.into()),
+        let Some(above) = candidates.iter().find(|above| above.subject().as_raw() == issuer) else {
+            return Err(match named.first() {
+                Some(anchor) => unsupported::signature(link, anchor),
+                None => Some(CertificateError::UnknownIssuer.into()),
+            });
         };
-        let issues = |above: &X509Certificate<'_>| above.subject().as_raw() == issuer;
-        let mut above = intermediates.iter().take(INTERMEDIATES_MAX);
-        let above = above.find_map(|der| parse(der.as_ref()).filter(issues)).ok_or(unknown)?;
-        // One that limits names is webpki's business.
-        let may_sign = is_authority(&above) && limits_no_names(&above);
-        let is_deep_enough = path_length(&above).is_none_or(|length| below <= length as usize);
-        if !may_sign || !is_deep_enough {
+        let is_deep_enough = path_length(above).is_none_or(|length| below <= length as usize);
+        if !limits_no_names(above) || !is_deep_enough {
             return Err(None);
         }
-        if !is_signed_by(&link, &above) {
-            return Err(unsupported::signature(&link, &above));
+        if !is_signed_by(link, above) {
+            return Err(unsupported::signature(link, above));
         }
         link = above;
     }
@@ -74,46 +121,25 @@ fn in_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Optio
     Err(Some(error.into()))
 }
 
-/// Whether a certificate may be used for what its owner does with it.
-fn is_for(peer: PeerRole, certificate: &X509Certificate<'_>) -> Result<(), Option<Error>> {
-    let uses = certificate.extended_key_usage().map_err(|_| None)?;
-    let may = uses.is_none_or(|uses| {
-        uses.value.any
-            || match peer {
-                PeerRole::Client => uses.value.client_auth,
-                PeerRole::Server => uses.value.server_auth,
-            }
-    });
-    let key = certificate.key_usage().map_err(|_| None)?;
-    if may && key.is_none_or(|key| key.value.digital_signature()) {
-        return Ok(());
-    }
-    Err(Some(CertificateError::InvalidPurpose.into()))
-}
-
-/// Whether a certificate of version 3 may vouch for others.
-pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
-    certificate.version() == X509Version::V3
-        && certificate.is_ca()
-        && matches!(certificate.key_usage(), Ok(usage)
-            if usage.as_ref().is_none_or(|usage| usage.value.key_cert_sign()))
-}
-
 /// How many authorities may stand between this one and the peer.
 fn path_length(certificate: &X509Certificate<'_>) -> Option<u32> {
     certificate.basic_constraints().ok()??.value.path_len_constraint
 }
 
 fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+    let key = issuer.public_key();
     // What it says outside of what is signed must be what it says inside.
-    certificate.signature_algorithm == certificate.signature
-        && unsupported::key(issuer.public_key()).is_none()
-        && (certificate.verify_signature(Some(issuer.public_key())).is_ok()
-            || is_signed_with_webpki_algorithm(certificate, issuer))
+    if certificate.signature_algorithm != certificate.signature || unsupported::key(key).is_some() {
+        return false;
+    }
+    if certificate.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA {
+        return key.algorithm.algorithm == OID_PKCS1_RSAENCRYPTION
+            && certificate.verify_signature(Some(key)).is_ok();
+    }
+    is_signed_with_webpki_algorithm(certificate, issuer)
 }
 
-/// Verifies the signature with the algorithms that webpki uses. Unlike those of x509-parser, they include P-521
-/// and ECDSA with SHA-512.
+/// Verifies the signature with the algorithms that webpki uses.
 fn is_signed_with_webpki_algorithm(
     certificate: &X509Certificate<'_>,
     issuer: &X509Certificate<'_>,
@@ -135,40 +161,4 @@ fn is_signed_with_webpki_algorithm(
 
 fn limits_no_names(authority: &X509Certificate<'_>) -> bool {
     matches!(authority.name_constraints(), Ok(None))
-}
-
-/// Refuses what is critical and not looked at here.
-fn only_known(certificate: &X509Certificate<'_>) -> Result<(), Option<Error>> {
-    for extension in certificate.extensions() {
-        match extension.parsed_extension() {
-            // The policies of a chain are not compared, so a CA that requires a common policy cannot be satisfied.
-            ParsedExtension::PolicyConstraints(constraints)
-                if constraints.require_explicit_policy.is_some() =>
-            {
-                return Err(None);
-            }
-            _ if !extension.critical => {}
-            ParsedExtension::BasicConstraints(_)
-            | ParsedExtension::KeyUsage(_)
-            | ParsedExtension::ExtendedKeyUsage(_)
-            | ParsedExtension::SubjectAlternativeName(_) => {}
-            ParsedExtension::CertificatePolicies(policies) => check_critical_policies(policies)?,
-            _ => return Err(None),
-        }
-    }
-    Ok(())
-}
-
-/// Accepts critical certificate policies that have no qualifiers, as Java does.
-///
-/// The broker requires no particular policy, so every policy is acceptable (RFC 5280, section 6.1). It does not
-/// interpret qualifiers, so it must reject them in a critical extension (section 4.2.1.4).
-fn check_critical_policies(policies: &[PolicyInformation<'_>]) -> Result<(), Option<Error>> {
-    if policies.is_empty() {
-        return Err(None);
-    }
-    if policies.iter().any(|policy| policy.policy_qualifiers.is_some()) {
-        return Err(Some(Unsupported::PolicyQualifiers.into()));
-    }
-    Ok(())
 }
