@@ -56,7 +56,9 @@ fn array_limit(frame_len: usize) -> usize {
 pub struct Reader {
     rest: Bytes,
     frame_len: usize,
-    elements_left: usize,
+    elements_read: usize,
+    element_limit: usize,
+    longest_string: usize,
     tags_left: usize,
     array_bytes_left: usize,
 }
@@ -80,11 +82,32 @@ impl Reader {
     pub fn new(frame: Bytes) -> Self {
         Self {
             frame_len: frame.len(),
-            elements_left: MAX_ELEMENTS,
+            elements_read: 0,
+            element_limit: MAX_ELEMENTS,
+            longest_string: 0,
             tags_left: MAX_TAGS,
             array_bytes_left: array_limit(frame.len()),
             rest: frame,
         }
+    }
+
+    /// Sets the number of array elements beyond which decoding fails with [`DecodeError::TooManyElements`]. The limit is
+    /// never higher than [`MAX_ELEMENTS`].
+    #[must_use]
+    pub fn with_element_limit(self, limit: usize) -> Self {
+        Self { element_limit: limit.min(MAX_ELEMENTS), ..self }
+    }
+
+    /// Returns the number of elements in all arrays that have been read.
+    #[must_use]
+    pub fn elements_read(&self) -> usize {
+        self.elements_read
+    }
+
+    /// Returns the length in bytes of the longest string that has been read.
+    #[must_use]
+    pub fn longest_string(&self) -> usize {
+        self.longest_string
     }
 
     /// Bytes that have not been read.
@@ -177,6 +200,7 @@ impl Reader {
             Err(_) => self.replaced_text(length)?,
         };
         self.rest.advance(length);
+        self.longest_string = self.longest_string.max(text.len());
         Ok(Some(text))
     }
 

@@ -85,8 +85,10 @@ impl Reader {
         if count > remaining {
             return Err(DecodeError::Truncated { wanted: count, remaining });
         }
-        self.elements_left =
-            self.elements_left.checked_sub(count).ok_or(DecodeError::TooManyElements)?;
+        if self.elements_read + count > self.element_limit {
+            return Err(DecodeError::TooManyElements);
+        }
+        self.elements_read += count;
         Ok(Some(count))
     }
 
