@@ -2,17 +2,33 @@
 //!
 //! The crate behind this speaks nearly the same; what it reads differently is rewritten. Matching takes
 //! time that is linear in the text, whatever the expression.
+//!
+//! Clients supply the expressions, so the memory for parsing, compiling and matching is limited. The crate's own size limit
+//! applies only after parsing, when every Unicode class has already been expanded.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
+use parking_lot::Mutex;
+use protocol_codec::wire::MAX_STRING_LENGTH;
 use regex::bytes::{Regex, RegexBuilder};
+
+use crate::blocking;
 
 /// What a compiled expression may take: one of a few bytes can ask for very much.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// To ignore case, each character of a class is looked at, up to a million, before the size is known.
 const WIDE_CLASSES_MAX: usize = 64;
+
+/// The parser expands each Unicode class, such as `\pL`, to as much as 6 KB of ranges.
+const UNICODE_CLASSES_MAX: usize = 256;
+
+/// An expression up to this length compiles in little memory, unless it has a Unicode class or a counted repetition.
+const CHEAP_BYTES_MAX: usize = 256;
+
+/// Held while any other expression is compiled, which can take tens of megabytes.
+static EXPENSIVE_COMPILATION: Mutex<()> = Mutex::new(());
 
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
@@ -24,13 +40,40 @@ pub enum PatternError {
     Invalid(#[from] regex::Error),
     #[error("more than {WIDE_CLASSES_MAX} classes beyond ASCII where case is ignored")]
     TooWide,
+    #[error("the expression has {0} bytes, and the limit is {MAX_STRING_LENGTH}")]
+    TooLong(usize),
+    #[error("the expression has {0} Unicode classes, and the limit is {UNICODE_CLASSES_MAX}")]
+    TooManyClasses(usize),
+    #[error("a group name may contain only ASCII letters, digits and underscores")]
+    GroupName,
     /// RE2 has no such flag, and with it nothing would mean what it seems to.
     #[error("unrecognized flag")]
     IgnoresSpaces,
 }
 
 impl Pattern {
+    /// Compiles an expression in RE2 syntax.
+    ///
+    /// # Errors
+    /// Returns an error if the expression is invalid or exceeds a limit.
     pub fn new(expression: &str) -> Result<Self, PatternError> {
+        if expression.len() > MAX_STRING_LENGTH {
+            return Err(PatternError::TooLong(expression.len()));
+        }
+        let classes = expression.matches(r"\p").count() + expression.matches(r"\P").count();
+        if classes > UNICODE_CLASSES_MAX {
+            return Err(PatternError::TooManyClasses(classes));
+        }
+        if expression.len() <= CHEAP_BYTES_MAX && classes == 0 && !expression.contains('{') {
+            return Self::compile(expression);
+        }
+        blocking::allow(|| {
+            let _one_at_a_time = EXPENSIVE_COMPILATION.lock();
+            Self::compile(expression)
+        })
+    }
+
+    fn compile(expression: &str) -> Result<Self, PatternError> {
         let translated = translated(expression);
         if has_flag(&translated, 'x') {
             return Err(PatternError::IgnoresSpaces);
@@ -41,7 +84,9 @@ impl Pattern {
         let whole = format!(r"\A(?:{translated})\z");
         // By itself it must make sense too: `a)(b` would in parentheses.
         let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
-        build(&translated)?;
+        if build(&translated)?.captures_len() > 1 {
+            return Err(PatternError::GroupName);
+        }
         Ok(Self(build(&whole)?))
     }
 
@@ -78,12 +123,31 @@ fn translated(expression: &str) -> String {
         match c {
             '\\' => escape(&mut out, &mut rest),
             '[' => class(&mut out, &mut rest),
+            '(' => group(&mut out, &mut rest),
             // What is no repetition stands for itself.
             '{' if !begins_repetition(rest.clone()) => out.push_str(r"\{"),
             _ => out.push(c),
         }
     }
     out
+}
+
+/// Opens a group that does not capture. Matching would allocate a slot for each capture in each state of the automaton,
+/// which is gigabytes for a few thousand groups.
+fn group(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
+    let mut ahead = rest.clone();
+    if ahead.next_if_eq(&'?').is_some() {
+        ahead.next_if_eq(&'P');
+        let is_name = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
+        let is_named = ahead.next() == Some('<')
+            && std::iter::from_fn(|| ahead.next_if(is_name)).count() > 0
+            && ahead.next() == Some('>');
+        if !is_named {
+            return out.push('(');
+        }
+        *rest = ahead;
+    }
+    out.push_str("(?:");
 }
 
 /// What follows on a backslash.
@@ -255,6 +319,20 @@ mod tests {
         }
         let huge = "(((a{1000}){1000}){1000})";
         assert!(Pattern::new(huge).is_err());
+    }
+
+    #[test]
+    fn limits_apply_before_parsing() {
+        let error = |expression: String| Pattern::new(&expression).unwrap_err();
+        assert!(matches!(error(r"\pL".repeat(10_000)), PatternError::TooManyClasses(10_000)));
+        assert!(matches!(error(r"[\PL]".repeat(257)), PatternError::TooManyClasses(257)));
+        assert!(matches!(error("a".repeat(40_000)), PatternError::TooLong(40_000)));
+    }
+
+    #[test]
+    fn groups_do_not_capture() {
+        assert_eq!(Pattern::new("(a)(?P<b>b)(?<c_1>c)(?i:d)").unwrap().0.captures_len(), 1);
+        assert!(matches!(Pattern::new("(?P<a.b>c)"), Err(PatternError::GroupName)));
     }
 
     #[test]

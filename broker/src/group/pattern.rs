@@ -16,17 +16,15 @@ pub fn resolve<'a>(
     expressions: impl IntoIterator<Item = StrBytes>,
     topics: impl IntoIterator<Item = &'a Arc<str>>,
 ) -> BTreeMap<StrBytes, BTreeSet<Arc<str>>> {
-    let pattern =
-        |expression: StrBytes| (Pattern::new(&expression).ok(), expression, BTreeSet::new());
-    let mut matches: Vec<_> = expressions.into_iter().map(pattern).collect();
-    for topic in topics {
-        for (pattern, _, matching) in &mut matches {
-            if pattern.as_ref().is_some_and(|pattern| pattern.matches(topic)) {
-                matching.insert(topic.clone());
-            }
-        }
-    }
-    matches.into_iter().map(|(_, expression, matching)| (expression, matching)).collect()
+    let topics: Vec<_> = topics.into_iter().collect();
+    // A compiled expression can take megabytes, so only one exists at a time.
+    let resolve_one = |expression: StrBytes| {
+        let pattern = Pattern::new(&expression).ok();
+        let matches = |topic: &&Arc<str>| pattern.as_ref().is_some_and(|one| one.matches(topic));
+        let matching: BTreeSet<_> = topics.iter().copied().filter(matches).cloned().collect();
+        (expression, matching)
+    };
+    expressions.into_iter().map(resolve_one).collect()
 }
 
 #[cfg(test)]
