@@ -46,6 +46,9 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// From this version on, topics are named by their ids.
 const IDS_FROM: i16 = 13;
 
+/// The number of invalid records that one response lists. A record of a few bytes gets a message of 100 bytes or more.
+const RECORD_ERRORS_MAX: usize = 1000;
+
 /// What has become of a batch that is in order.
 enum Written {
     Appended(Appended),
@@ -100,6 +103,7 @@ struct Produce<'a> {
     /// Whether a client that adds partitions to its transactions is believed.
     first_in_transaction: Verification,
     unverified: Vec<Unverified>,
+    record_errors_left: usize,
 }
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> ProduceAnswer {
@@ -180,6 +184,7 @@ impl<'a> Produce<'a> {
             has_resigned: false,
             first_in_transaction: VERSIONS.unasked(version, &config),
             unverified: Vec::new(),
+            record_errors_left: RECORD_ERRORS_MAX,
         }
     }
 
@@ -310,7 +315,11 @@ impl<'a> Produce<'a> {
         let batch = match self.checks.batch(records, &config) {
             Ok(batch) => batch,
             Err(error) => {
-                let refusal = Refusal::of_records(&error, partition.topic_partition());
+                let refusal = Refusal::of_records(
+                    &error,
+                    partition.topic_partition(),
+                    &mut self.record_errors_left,
+                );
                 let is_unseen = is_refused_unseen(&error);
                 return Err(if is_unseen { refusal } else { refusal.with_log_start(log) });
             }

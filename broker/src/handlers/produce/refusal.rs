@@ -19,12 +19,19 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    pub(super) fn of_records(error: &RecordError, partition: &TopicPartition) -> Self {
+    /// Lists at most `errors_left` invalid records, and subtracts their number from it.
+    pub(super) fn of_records(
+        error: &RecordError,
+        partition: &TopicPartition,
+        errors_left: &mut usize,
+    ) -> Self {
         let told = |record: &RefusedRecord| BatchIndexAndErrorMessage {
             batch_index: record.batch_index,
             batch_index_error_message: Some(StrBytes::from(record.message(partition))),
         };
-        let record_errors = error.refused_records().iter().map(told).collect();
+        let records = error.refused_records().iter().take(*errors_left);
+        let record_errors: Vec<_> = records.map(told).collect();
+        *errors_left -= record_errors.len();
         Self { message: error.message(partition), record_errors, ..Self::from(error.code()) }
     }
 
