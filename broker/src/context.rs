@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -54,6 +54,8 @@ pub struct ConnectionInfo {
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
     is_held: AtomicBool,
+    /// The number of [charges](crate::net::processing::Charge) that the connection holds or waits for.
+    pub(crate) charges: AtomicUsize,
     /// What its client uses of the broker.
     pub account: Account,
     /// See [`ConnectionInfo::count_as_client`].
@@ -135,6 +137,7 @@ impl ConnectionInfo {
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
+            charges: AtomicUsize::new(0),
             account: Account::default(),
             client: OnceLock::new(),
             kept: OnceLock::new(),
@@ -193,6 +196,11 @@ impl ConnectionInfo {
 
     pub fn is_held(&self) -> bool {
         self.is_held.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the connection holds or waits for a part of the processing budget.
+    pub fn is_charged(&self) -> bool {
+        self.charges.load(Ordering::Relaxed) > 0
     }
 
     /// The peer's address as Kafka shows it to clients: `/127.0.0.1`.

@@ -1,7 +1,7 @@
 //! From a frame to a handler and back: the one table of served APIs, and the one wrapper around
 //! every request.
 //!
-//! The wrapper reads the header, refuses what is not served, decodes the request, asks the
+//! The wrapper reads the header, refuses what is not served, charges ([`Cost`]) and decodes the request, asks the
 //! authorizer where one resource decides over the whole request (the row says so), runs the handler
 //! within a span, isolates its panics, tells the quota what it has cost, encodes the answer and
 //! counts. Handlers see none of this; they ask the authorizer themselves for the topics that a
@@ -10,7 +10,7 @@
 
 use std::future::Future;
 use std::ops::RangeInclusive;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,10 +29,12 @@ use crate::security::sasl::{Frame, Unexpected};
 use crate::security::{Operation, Resource, ResourceType};
 
 mod check;
+mod cost;
 mod reply;
 mod running;
 
 pub use check::{Check, Question, declares};
+pub use cost::Cost;
 pub use reply::{Answer, Answered, Reply, Response, ToBroker};
 pub use running::Running;
 
@@ -113,6 +115,16 @@ pub enum Fault {
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("the handler of {api} version {version} panicked")]
     Panic { api: ApiKey, version: i16 },
+    #[error(
+        "the {api} request needs about {bytes} bytes of memory, and the limit is {limit} bytes; send smaller \
+         requests or increase queued.max.request.bytes"
+    )]
+    TooExpensive { api: ApiKey, bytes: usize, limit: usize },
+    #[error(
+        "the {api} request waited too long for memory and blocked other requests; send fewer large requests at a \
+         time or increase queued.max.request.bytes"
+    )]
+    Overloaded { api: ApiKey },
     /// A Produce with acks=0 failed: closing the connection is all that can be said.
     #[error("a request without an answer failed")]
     NothingToSay,
@@ -123,16 +135,16 @@ pub enum Fault {
     Refused(Option<Response>),
 }
 
-/// Declares the table. A row: name, versions, handler, whom it serves, where it runs, how it waits if not
-/// alone, and what the client must be allowed to do. That is one of
+/// Declares the table. A row: name, versions, handler, whom it serves, where it runs, its [`Cost`] in brackets
+/// unless that is the default, how it waits if not alone, and what the client must be allowed to do. That is one of
 ///
 /// - `Read Group`: the wrapper asks, for the cluster or for the group that the request names, and answers
 ///   with the error code of the whole response;
 /// - `handler [Write Topic, ...]`: the handler asks these, and nothing else;
 /// - `unchecked "why"`: whoever reaches the listener is answered.
 macro_rules! apis {
-    ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident $($waits:ident)?
-        => $who:ident $what:tt;)*) => {
+    ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
+        $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
         /// Every API that is served, by number. ApiVersions is derived from it.
         pub static APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
@@ -142,13 +154,19 @@ macro_rules! apis {
             waits: apis!(@waits $($waits)?),
             check: apis!(@check $who $what),
             run: |broker, context, reader, request_bytes| Box::pin(async move {
-                let request = decode::<messages::$module::Request>(&context, reader)?;
+                let cost = &apis!(@cost $($cost)?);
+                let (request, mut admission) =
+                    cost::admit::<messages::$module::Request>(broker, &context, cost, reader).await?;
                 apis!(@ask $who $what $module (broker context request request_bytes));
-                let answer = handlers::$module::handle(broker, &context, request).await;
-                finish(broker, &context, request_bytes, answer, Serves::$serves)
+                let handler = pin!(handlers::$module::handle(broker, &context, request));
+                let answer = admission.run(broker, cost, handler).await;
+                let answered = finish(broker, &context, request_bytes, answer, Serves::$serves)?;
+                Ok(admission.finish(answered))
             }),
         },)*];
     };
+    (@cost) => { Cost::DEFAULT };
+    (@cost $cost:ident) => { Cost::$cost };
     (@waits) => { Waits::Alone };
     (@waits overlaps) => { Waits::Overlapping };
     (@waits while_connected) => { Waits::WhileConnected };
@@ -176,35 +194,35 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce                      3..=13  produce                      Clients   Records overlaps
+    Produce                      3..=13  produce                      Clients   Records [PRODUCE] overlaps
         => handler [Write Topic, Write TransactionalId];
     Fetch                        4..=18  fetch                        Clients   Short while_connected
         => handler [Read Topic, ClusterAction Cluster];
     ListOffsets                  1..=11  list_offsets                 Clients   Long
         => handler [Describe Topic];
-    Metadata                     0..=13  metadata                     Clients   Long while_connected
+    Metadata                     0..=13  metadata                     Clients   Long [PARTITIONS] while_connected
         => handler [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
     OffsetCommit                 2..=10  offset_commit                Clients   Short
         => handler [Read Group, Read Topic];
-    OffsetFetch                  1..=10  offset_fetch                 Clients   Long
+    OffsetFetch                  1..=10  offset_fetch                 Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     FindCoordinator              0..=6   find_coordinator             Clients   Short
         => handler [Describe Group, Describe TransactionalId, ClusterAction Cluster];
-    JoinGroup                    0..=9   join_group                   Clients   Short while_connected
+    JoinGroup                    0..=9   join_group                   Clients   Short [REBALANCE] while_connected
         => handler [Read Group];
     Heartbeat                    0..=4   heartbeat                    Clients   Short => Read Group;
     LeaveGroup                   0..=5   leave_group                  Clients   Short => Read Group;
-    SyncGroup                    0..=5   sync_group                   Clients   Short while_connected
+    SyncGroup                    0..=5   sync_group                   Clients   Short [REBALANCE] while_connected
         => Read Group;
-    DescribeGroups               0..=6   describe_groups              Clients   Long
+    DescribeGroups               0..=6   describe_groups              Clients   Long [LISTING]
         => handler [Describe Group];
-    ListGroups                   0..=5   list_groups                  Clients   Long
+    ListGroups                   0..=5   list_groups                  Clients   Long [LISTING]
         => handler [Describe Cluster, Describe Group];
-    SaslHandshake                0..=1   sasl_handshake               Everybody Short
+    SaslHandshake                0..=1   sasl_handshake               Everybody Short [SASL]
         => unchecked "it is how a client comes to have a name";
-    ApiVersions                  0..=5   api_versions                 Everybody Short
+    ApiVersions                  0..=5   api_versions                 Everybody Short [SASL]
         => unchecked "says what can be asked";
-    CreateTopics                 2..=7   create_topics                Everybody Short
+    CreateTopics                 2..=7   create_topics                Everybody Short [CONFIGS]
         => handler [Create Cluster, Create Topic, DescribeConfigs Topic];
     DeleteTopics                 1..=6   delete_topics                Everybody Short
         => handler [Delete Cluster, Describe Topic, Delete Topic];
@@ -224,20 +242,20 @@ apis! {
         => handler [Alter Cluster, ClusterAction Cluster];
     TxnOffsetCommit              0..=6   txn_offset_commit            Clients   Short
         => handler [Write TransactionalId, Read Group, Read Topic];
-    DescribeAcls                 1..=3   describe_acls                Everybody Long
+    DescribeAcls                 1..=3   describe_acls                Everybody Long [LISTING]
         => Describe Cluster;
     CreateAcls                   1..=3   create_acls                  Everybody Short
         => handler [Alter Cluster];
-    DeleteAcls                   1..=3   delete_acls                  Everybody Long
+    DeleteAcls                   1..=3   delete_acls                  Everybody Long [LISTING]
         => handler [Alter Cluster];
-    DescribeConfigs              1..=4   describe_configs             Everybody Long
+    DescribeConfigs              1..=4   describe_configs             Everybody Long [CONFIGS]
         => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
     AlterConfigs                 0..=2   alter_configs                Everybody Short
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
-    DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long
+    DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long [PARTITIONS]
         => Describe Cluster;
-    SaslAuthenticate             0..=2   sasl_authenticate            Everybody Short
+    SaslAuthenticate             0..=2   sasl_authenticate            Everybody Short [SASL]
         => unchecked "it is how a client comes to have a name";
     CreatePartitions             0..=3   create_partitions            Everybody Short
         => handler [Alter Topic];
@@ -247,26 +265,26 @@ apis! {
         => unchecked "whoever has the token's secret, and is its owner or renewer";
     ExpireDelegationToken        1..=2   expire_delegation_token      Everybody Long
         => handler [Alter Cluster];
-    DescribeDelegationToken      1..=3   describe_delegation_token    Clients   Long
+    DescribeDelegationToken      1..=3   describe_delegation_token    Clients   Long [LISTING]
         => handler [Describe DelegationToken, DescribeTokens User];
     DeleteGroups                 0..=3   delete_groups                Clients   Short
         => handler [Delete Group];
-    ElectLeaders                 0..=2   elect_leaders                Everybody Short
+    ElectLeaders                 0..=2   elect_leaders                Everybody Short [PARTITIONS]
         => handler [Alter Cluster];
     IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
     AlterPartitionReassignments  0..=1   alter_partition_reassignments Everybody Short
         => handler [Alter Cluster];
-    ListPartitionReassignments   0..=0   list_partition_reassignments Everybody Long
+    ListPartitionReassignments   0..=0   list_partition_reassignments Everybody Long [PARTITIONS]
         => Describe Cluster;
     OffsetDelete                 0..=0   offset_delete                Clients   Short
         => handler [Delete Group, Read Topic];
-    DescribeClientQuotas         0..=1   describe_client_quotas       Clients   Long
+    DescribeClientQuotas         0..=1   describe_client_quotas       Clients   Long [LISTING]
         => handler [DescribeConfigs Cluster];
     AlterClientQuotas            0..=1   alter_client_quotas          Everybody Short
         => handler [AlterConfigs Cluster];
-    DescribeUserScramCredentials 0..=0   describe_user_scram_credentials Clients Short
+    DescribeUserScramCredentials 0..=0   describe_user_scram_credentials Clients Short [LISTING]
         => handler [Describe Cluster];
     AlterUserScramCredentials    0..=0   alter_user_scram_credentials Everybody Short
         => handler [Alter Cluster];
@@ -276,29 +294,29 @@ apis! {
         => Alter Cluster;
     DescribeCluster              0..=2   describe_cluster             Everybody Short
         => handler [Describe Cluster];
-    DescribeProducers            0..=0   describe_producers           Clients   Long
+    DescribeProducers            0..=0   describe_producers           Clients   Long [LISTING]
         => handler [Read Topic];
     UnregisterBroker             0..=0   unregister_broker            Everybody Short
         => Alter Cluster;
-    DescribeTransactions         0..=0   describe_transactions        Clients   Long
+    DescribeTransactions         0..=0   describe_transactions        Clients   Long [LISTING]
         => handler [Describe TransactionalId, Describe Topic];
-    ListTransactions             0..=2   list_transactions            Clients   Long
+    ListTransactions             0..=2   list_transactions            Clients   Long [LISTING]
         => handler [Describe TransactionalId];
     ConsumerGroupHeartbeat       0..=1   consumer_group_heartbeat     Clients   Short
         => handler [Read Group, Describe Topic];
-    ConsumerGroupDescribe        0..=1   consumer_group_describe      Clients   Long
+    ConsumerGroupDescribe        0..=1   consumer_group_describe      Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     GetTelemetrySubscriptions    0..=0   get_telemetry_subscriptions  Clients   Short
         => unchecked "says which metrics the client itself shall push";
     PushTelemetry                0..=0   push_telemetry               Clients   Long
         => unchecked "takes what an operator has asked this client for, and within limits";
-    ListConfigResources          0..=1   list_config_resources        Clients   Long
+    ListConfigResources          0..=1   list_config_resources        Clients   Long [LISTING]
         => DescribeConfigs Cluster;
-    DescribeTopicPartitions      0..=0   describe_topic_partitions    Clients   Long
+    DescribeTopicPartitions      0..=0   describe_topic_partitions    Clients   Long [PARTITIONS]
         => handler [Describe Topic];
     ShareGroupHeartbeat          1..=1   share_group_heartbeat        Clients   Short
         => handler [Read Group, Describe Topic];
-    ShareGroupDescribe           1..=1   share_group_describe         Clients   Long
+    ShareGroupDescribe           1..=1   share_group_describe         Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     ShareFetch                   1..=2   share_fetch                  Clients   Short while_connected
         => handler [Read Group, Read Topic];
@@ -320,9 +338,9 @@ apis! {
         => handler [ClusterAction Cluster];
     StreamsGroupHeartbeat        0..=1   streams_group_heartbeat      Clients   Short
         => handler [Read Group, Describe Topic, Create Cluster, Create Topic, DescribeConfigs Topic];
-    StreamsGroupDescribe         0..=1   streams_group_describe       Clients   Long
+    StreamsGroupDescribe         0..=1   streams_group_describe       Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
-    DescribeShareGroupOffsets    0..=1   describe_share_group_offsets Clients   Long
+    DescribeShareGroupOffsets    0..=1   describe_share_group_offsets Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     AlterShareGroupOffsets       0..=0   alter_share_group_offsets    Clients   Short
         => handler [Read Group, Read Topic];
@@ -461,9 +479,7 @@ fn end(
     mut answer: impl Answer,
     asker: Asker,
 ) -> Result<Answered, Fault> {
-    // Other brokers send client requests too, with client IDs such as `broker-1-fetcher`.
-    let suffix = context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-"));
-    let is_broker = suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()));
+    let is_broker = has_broker_client_id(context);
     let is_handshake = matches!(
         context.api_key,
         ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
@@ -485,7 +501,14 @@ fn end(
         throttle = throttle.max(Duration::from_millis(u64::try_from(*told_ms).unwrap_or(0)));
         *told_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
-    Ok(Answered { reply: answer.encode(context)?, throttle })
+    let is_for_node = asker == Asker::Broker;
+    Ok(Answered { reply: answer.encode(context)?, throttle, charge: None, is_for_node })
+}
+
+/// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.
+fn has_broker_client_id(context: &RequestContext) -> bool {
+    let suffix = context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-"));
+    suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()))
 }
 
 /// Whether the request in this frame may start while another one like it waits.
@@ -496,10 +519,10 @@ pub fn overlaps(frame: &[u8]) -> bool {
         .is_some_and(|api| api.waits == Waits::Overlapping)
 }
 
-fn decode<R: Request>(context: &RequestContext, mut reader: Reader) -> Result<R, Fault> {
+fn decode<R: Request>(context: &RequestContext, reader: &mut Reader) -> Result<R, Fault> {
     let version = context.api_version;
     let fault = |error| Fault::Decode { api: R::KEY, version, error };
-    let request = R::decode(&mut reader, version).map_err(fault)?;
+    let request = R::decode(reader, version).map_err(fault)?;
     let surplus = reader.remaining();
     if surplus > 0 {
         // Kafka ignores them, and librdkafka sends three after a Metadata request for all topics.

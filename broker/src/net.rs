@@ -2,7 +2,7 @@
 //!
 //! One task serves one connection: it reads, starts the requests in order, polls their handlers
 //! itself (no hop to another task), and writes the answers in order. What a stranger can make it
-//! keep is bounded: see [`budget`], [`pace`], [`open_connections`], [`input`], [`pending`] and [`output`].
+//! keep is bounded: see [`budget`], [`pace`], [`open_connections`], [`input`], [`pending`], [`processing`] and [`output`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ pub mod open_connections;
 pub mod output;
 pub mod pace;
 pub mod pending;
+pub mod processing;
 pub mod rlimit;
 pub mod strangers;
 #[cfg(test)]
@@ -33,6 +34,7 @@ pub mod transport;
 use self::budget::MemoryBudget;
 use self::buffers::BufferPool;
 use self::open_connections::OpenConnections;
+use self::processing::ProcessingBudget;
 
 /// The settings of connections. They hold for connections that come after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub struct NetContext {
     pub strangers: MemoryBudget,
     /// For answers that wait to be read: its room, which is as large as that for large requests.
     pub answers: MemoryBudget,
+    /// The budget for decoding and processing requests. It is as large as the room for large requests.
+    pub processing: ProcessingBudget,
     pub open_connections: Arc<OpenConnections>,
     pub refusals: Refusals,
     /// Requests that have started and wait for something.
@@ -120,6 +124,7 @@ impl NetContext {
             pool: Arc::default(),
             strangers: MemoryBudget::new(2 * budget.room_bytes() as u64 / STRANGERS_DIVISOR),
             answers: MemoryBudget::new(2 * budget.room_bytes() as u64),
+            processing: ProcessingBudget::new(budget.room_bytes()),
             budget,
             open_connections,
             refusals: Refusals::default(),

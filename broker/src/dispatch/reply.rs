@@ -12,6 +12,7 @@ use storage::FileRegion;
 use super::Fault;
 use crate::context::RequestContext;
 use crate::net::output::Output;
+use crate::net::processing::Charge;
 use crate::security::sasl::answers::Ending;
 
 /// Room for an answer of ordinary size.
@@ -30,11 +31,15 @@ pub enum Reply {
 pub struct Answered {
     pub reply: Reply,
     pub throttle: Duration,
+    /// The request's part of the processing budget, if it was charged.
+    pub charge: Option<Charge>,
+    /// The response goes to another node, so it is sent even if no budget has room for it.
+    pub is_for_node: bool,
 }
 
 impl From<Reply> for Answered {
     fn from(reply: Reply) -> Self {
-        Self { reply, throttle: Duration::ZERO }
+        Self { reply, throttle: Duration::ZERO, charge: None, is_for_node: false }
     }
 }
 

@@ -90,7 +90,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         session::resolve(broker, opened.session());
         follower.note(opened.session());
     }
-    let mut reads = read_until_enough(broker, opened.session(), &limits, &may_read, max_wait).await;
+    let mut reads =
+        read_until_enough(broker, context, opened.session(), &limits, &may_read, max_wait).await;
     // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
     if is_broker && !may_replicate() {
         reads = read_all(opened.session(), &limits, &|_| false).0;
@@ -150,6 +151,7 @@ fn withhold(
 
 async fn read_until_enough(
     broker: &Broker,
+    context: &RequestContext,
     session: &mut FetchSession,
     limits: &Limits<'_>,
     may_read: &MayRead<'_>,
@@ -189,7 +191,7 @@ async fn read_until_enough(
             continue;
         }
         drop(reads);
-        if tokio::time::timeout_at(deadline, waiter.notified()).await.is_err() {
+        if broker.net().processing.long_poll(context, deadline, waiter.notified()).await.is_none() {
             return look(session).0;
         }
     }

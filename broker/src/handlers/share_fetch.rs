@@ -70,7 +70,9 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
         Err(error) => {
             if error == ErrorCode::ShareSessionLimitReached {
                 // The Java client retries without a backoff, and relies on the broker to delay the response.
-                tokio::time::sleep(max_wait(&request)).await;
+                let deadline = Instant::now() + max_wait(&request);
+                let never = std::future::pending::<()>();
+                broker.net().processing.long_poll(context, deadline, never).await;
             }
             Fetched(Response { error_code: error.into(), ..Default::default() }, 0)
         }
@@ -214,7 +216,9 @@ async fn fetch(
         if let Some(told) = enough(lookup, request, member, places) {
             return Ok(told);
         }
-        let timed_out = tokio::time::timeout_at(deadline, waiter.notified()).await.is_err();
+        let budget = &lookup.broker.net().processing;
+        let timed_out =
+            budget.long_poll(lookup.context, deadline, waiter.notified()).await.is_none();
         lookup.reauthorize(&member.group)?;
         if lookup.context.received.elapsed() >= session_time {
             // The client must authenticate again before it acquires more records.

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::buffers::SMALL_BUFFER_BYTES;
 
 /// The unit of account of large frames.
-const UNIT_BYTES: usize = 1024;
+pub(super) const UNIT_BYTES: usize = 1024;
 
 /// The least budget: below it a node could not take requests of ordinary size.
 const BUDGET_BYTES_MIN: u64 = 16 << 20;
@@ -39,7 +39,7 @@ pub struct MemoryBudget {
 }
 
 /// One who waits for memory, counted while it does.
-struct Waiting<'a>(&'a AtomicUsize);
+pub(super) struct Waiting<'a>(&'a AtomicUsize);
 
 /// Room for a large frame or a part of it; given back on drop.
 #[derive(Debug)]
@@ -141,7 +141,7 @@ impl MemoryBudget {
 }
 
 impl<'a> Waiting<'a> {
-    fn new(count: &'a AtomicUsize) -> Self {
+    pub(super) fn new(count: &'a AtomicUsize) -> Self {
         count.fetch_add(1, Ordering::Relaxed);
         Self(count)
     }
@@ -153,7 +153,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-fn units(bytes: usize) -> u32 {
+pub(super) fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 

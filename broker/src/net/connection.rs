@@ -49,6 +49,9 @@ const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
 /// its sending side is given an answer that takes no longer.
 const STALLED_TIME: Duration = Duration::from_secs(30);
 
+/// How long a connection that holds processing memory may take to read its responses while other requests wait for it.
+const CHARGED_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// So long it is given an answer that waits for others to do something: the usual wait of a Fetch is shorter, and who
 /// has gone altogether leaves no socket behind.
 const LINGER_TIME: Duration = Duration::from_secs(2);
@@ -74,7 +77,13 @@ pub enum End {
     Late(#[from] Late),
     #[error("the client does not read its answers")]
     SlowReader,
-    #[error("no memory for an answer of {bytes} bytes: too many others wait to be read")]
+    #[error(
+        "the client reads its responses too slowly while other requests wait for memory (queued.max.request.bytes)"
+    )]
+    BlocksOthers,
+    #[error(
+        "no memory for a response of {bytes} bytes, because too many responses are unread (queued.max.request.bytes)"
+    )]
     NoMemory { bytes: usize },
     #[error("{}", .0.advice())]
     Foreign(Foreign),
@@ -302,7 +311,8 @@ impl Connection<'_> {
         if self.output.is_empty() {
             return Ok(());
         }
-        let mut stalled_since = Instant::now();
+        let started = Instant::now();
+        let mut stalled_since = started;
         let mut left = self.output.bytes();
         loop {
             match self.output.try_write(&mut self.transport)? {
@@ -320,7 +330,16 @@ impl Connection<'_> {
                     if let Some(patience) = &mut self.stranger {
                         patience.begin(now);
                     }
-                    let until = self.or_end_of_patience(now + self.idle.min(STALLED_TIME));
+                    if now >= started + CHARGED_WRITE_TIMEOUT
+                        && self.net.processing.is_wanted(self.info)
+                    {
+                        self.net.processing.count_rejection();
+                        return Err(End::BlocksOthers);
+                    }
+                    let stall_max = self.idle.min(STALLED_TIME);
+                    let check_after =
+                        if self.info.is_charged() { CHARGED_WRITE_TIMEOUT } else { stall_max };
+                    let until = self.or_end_of_patience(now + check_after);
                     let writable = tokio::time::timeout_at(until, self.transport.writable()).await;
                     if let Some(patience) = &mut self.stranger {
                         patience.pause(Instant::now());
@@ -328,6 +347,7 @@ impl Connection<'_> {
                     match writable {
                         Ok(writable) => writable?,
                         Err(_) if self.stranger.is_some() => return Err(End::Stranger),
+                        Err(_) if stalled_since.elapsed() < stall_max => {}
                         Err(_) if self.may_stall(stalled_since.elapsed()) => {}
                         Err(_) => return Err(End::SlowReader),
                     }
@@ -531,6 +551,7 @@ impl Connection<'_> {
             End::Io(_)
             | End::Late(_)
             | End::SlowReader
+            | End::BlocksOthers
             | End::Stranger
             | End::NoMemory { .. }
             | End::Foreign(_)

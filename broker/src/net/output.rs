@@ -15,6 +15,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::budget::{MemoryBudget, Reservation};
+use super::processing::Charge;
 use super::tls::TlsStream;
 use super::transport::Transport;
 
@@ -63,6 +64,8 @@ pub struct Output {
     reservations: Vec<Reservation>,
     /// An answer waits that the memory budget had no room for.
     is_overdrawn: bool,
+    /// The processing budget covers such responses instead.
+    charges: Vec<Charge>,
 }
 
 #[derive(Debug)]
@@ -111,6 +114,16 @@ impl Output {
         self.is_overdrawn |= !is_charged;
         self.reservations.extend(reservation);
         is_charged || self.is_empty()
+    }
+
+    /// Returns whether the response of `bytes` that was just passed to [`Output::charge`] is large and not covered.
+    pub fn needs_cover(&self, bytes: usize) -> bool {
+        self.is_overdrawn && bytes > UNCHARGED_BYTES_MAX
+    }
+
+    /// Keeps a part of the processing budget until all output is written.
+    pub fn cover(&mut self, charge: Charge) {
+        self.charges.push(charge);
     }
 
     /// Whether what waits takes a part of the memory budget, or more than there was.
@@ -215,6 +228,7 @@ impl Output {
         self.read_bytes = 0;
         self.uncharged = 0;
         self.reservations.clear();
+        self.charges.clear();
         self.is_overdrawn = false;
         self.release_idle_memory();
     }

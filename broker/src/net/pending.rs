@@ -1,6 +1,7 @@
 //! The requests of one connection that have started and whose answers have not left, in order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use super::budget::MemoryBudget;
 use super::connection::End;
 use super::output::Output;
+use super::processing::Demand;
 use crate::broker::Broker;
 use crate::context::ConnectionInfo;
 use crate::dispatch::{Answered, Fault, Reply, Running, Waits, overlaps};
@@ -25,7 +27,7 @@ pub struct Pending<'a> {
     exclusive: usize,
     /// How many requests of the whole broker wait for something.
     waiting: &'a AtomicUsize,
-    connection: &'a ConnectionInfo,
+    connection: &'a Arc<ConnectionInfo>,
     broker: &'a Broker,
 }
 
@@ -38,7 +40,7 @@ enum Slot<'a> {
 impl<'a> Pending<'a> {
     pub fn new(
         waiting: &'a AtomicUsize,
-        connection: &'a ConnectionInfo,
+        connection: &'a Arc<ConnectionInfo>,
         broker: &'a Broker,
     ) -> Self {
         let slots = VecDeque::new();
@@ -130,6 +132,18 @@ impl<'a> Pending<'a> {
                 let bytes = response.memory_bytes();
                 if !output.charge(bytes, answers) {
                     return Err(End::NoMemory { bytes });
+                }
+                if output.needs_cover(bytes) && !answered.is_for_node {
+                    // Otherwise every connection could leave one large response unread.
+                    let budget = &self.broker.net().processing;
+                    let demand = Demand { bytes, is_listing: false };
+                    let charge =
+                        answered.charge.or_else(|| budget.try_charge(self.connection, demand));
+                    let Some(charge) = charge else {
+                        budget.count_rejection();
+                        return Err(End::NoMemory { bytes });
+                    };
+                    output.cover(charge);
                 }
                 response.write_to(output)?;
             }

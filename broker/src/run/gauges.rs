@@ -83,6 +83,7 @@ impl Gauges for BrokerGauges {
         broker.fetch_sessions().collect(out);
         broker.shares().collect_memory(out);
         broker.shares().lost().collect(out);
+        broker.net().processing.collect(out);
         transactions(&broker, out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);
         let now = u64::try_from(now_ms).unwrap_or(0);

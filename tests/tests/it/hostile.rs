@@ -11,6 +11,7 @@ use tests::client::Client;
 use tests::process::PATIENCE;
 use tests::topics::create_topic;
 
+mod budget;
 mod cost;
 mod http;
 mod memory;
