@@ -8,6 +8,7 @@
 //! | `entrance.rs`, `visitor.rs`, `sessions.rs` | who asks, and how he gets in at a Kafka listener |
 //! | `limits.rs` | limits on request bodies and on each user's requests in progress |
 //! | `schemas.rs` | records with a schema as JSON |
+//! | `record_memory.rs` | the memory limits for requests that read records |
 //! | `error.rs` | why there is no answer |
 //! | `api.rs` and below | the JSON API: what a visitor's cluster says, by `crate::admin` |
 //! | `page.rs` and below | the files of the page, which knows this node by the API alone |
@@ -21,6 +22,7 @@ mod guard;
 mod limits;
 mod page;
 mod probes;
+mod record_memory;
 mod schemas;
 mod sessions;
 mod visitor;
@@ -34,6 +36,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 
 use self::limits::Limits;
+use self::record_memory::RecordMemory;
 use self::schemas::Schemas;
 use self::visitor::Visitors;
 use crate::broker::Broker;
@@ -46,6 +49,7 @@ pub struct Site {
     visitors: Arc<Visitors>,
     schemas: Arc<Schemas>,
     limits: Arc<Limits>,
+    record_memory: Arc<RecordMemory>,
 }
 
 impl Site {
@@ -53,7 +57,14 @@ impl Site {
         let schemas = Schemas::new(broker.config().http.registry.as_ref());
         let visitors = Visitors::new(broker.clone());
         let limits = Arc::new(Limits::new());
-        Self { visitors: Arc::new(visitors), schemas: Arc::new(schemas), limits, broker }
+        let record_memory = Arc::new(RecordMemory::new());
+        Self {
+            visitors: Arc::new(visitors),
+            schemas: Arc::new(schemas),
+            limits,
+            record_memory,
+            broker,
+        }
     }
 }
 
@@ -84,6 +95,12 @@ impl FromRef<Site> for Arc<Broker> {
 impl FromRef<Site> for Arc<Visitors> {
     fn from_ref(site: &Site) -> Self {
         site.visitors.clone()
+    }
+}
+
+impl FromRef<Site> for Arc<RecordMemory> {
+    fn from_ref(site: &Site) -> Self {
+        site.record_memory.clone()
     }
 }
 

@@ -7,13 +7,15 @@ mod merge;
 mod partition;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use self::partition::{Span, look_back, look_on};
+use self::partition::{Limits, Span, look_back, look_on};
 use super::asking::by_leader;
 use super::offsets::{self, At, not_led};
 use super::topics;
@@ -29,6 +31,12 @@ const LOOK_BYTES: usize = 16 << 20;
 
 /// ... but of each at least so many.
 const PARTITION_BYTES_MIN: usize = 1 << 20;
+
+/// The memory for the records of a page, all partitions together. Each partition may exceed its share by one record.
+const KEPT_BYTES: usize = 8 << 20;
+
+/// The number of partitions that are fetched at the same time for one page.
+const CONCURRENT_PARTITIONS: usize = 8;
 
 /// Offsets of a partition that a search towards the start goes through at a time.
 const SEARCHED_BACK: i64 = 2_000;
@@ -50,6 +58,8 @@ pub struct Record {
     pub key: Option<Part>,
     pub value: Option<Part>,
     pub headers: Vec<(String, Option<Part>)>,
+    /// Tells the user what a limit has left out: headers of this record, or the rest of its batch.
+    pub note: Option<String>,
 }
 
 /// What somebody looks for.
@@ -125,7 +135,11 @@ async fn page_once(
         by_leader(cluster, &partitions),
     )?;
     let unserved = unserved(cluster, topic, &partitions, &leaders).await?;
-    let bytes = (LOOK_BYTES / places.len().max(1)).max(PARTITION_BYTES_MIN);
+    let read_bytes = (LOOK_BYTES / places.len().max(1)).max(PARTITION_BYTES_MIN);
+    let kept_bytes = KEPT_BYTES / places.len().max(1);
+    let limits = Limits { read_bytes, kept_bytes };
+    let wanted = &Wanted { schema_bytes: wanted.schema_bytes.min(kept_bytes), ..wanted.clone() };
+    let fetches = Arc::new(Semaphore::new(CONCURRENT_PARTITIONS));
     let mut skipped = 0;
     let mut looks = JoinSet::new();
     for (leader, partition) in
@@ -143,13 +157,14 @@ async fn page_once(
             skipped += span.from - place;
         }
         let is_back = matches!(way, Way::Back(_));
-        let (cluster, wanted) = (cluster.clone(), wanted.clone());
+        let (cluster, wanted, fetches) = (cluster.clone(), wanted.clone(), fetches.clone());
         looks.spawn(async move {
+            let _permit = fetches.acquire().await;
             let broker = cluster.broker(leader).await?;
             let mut seen = if is_back {
-                look_back(&broker, &partition, span, &wanted, bytes).await?
+                look_back(&broker, &partition, span, &wanted, limits).await?
             } else {
-                look_on(&broker, &partition, span, &wanted, bytes).await?
+                look_on(&broker, &partition, span, &wanted, limits).await?
             };
             seen.is_last |=
                 if is_back { seen.span.from <= there.from } else { seen.span.to >= there.to };

@@ -17,13 +17,10 @@ use protocol_codec::{ApiKey, ErrorCode, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-pub use self::fetched::{ConsumerRecord, Fetched, UnreadableRecords};
+pub use self::fetched::{ConsumerRecord, Fetched, RecordReader, UnreadableRecords};
 use self::offsets::{Place, find};
 use super::cluster::{Cluster, ClusterError, check};
 use super::topic::Topic;
-
-/// What the records of one partition in one answer may decompress to.
-const PLAIN_BYTES_MAX: usize = 1 << 30;
 
 /// The most that is asked for at once, of one leader and of one partition. Twice the first may be in memory for each
 /// leader.
@@ -301,7 +298,7 @@ impl Consumer {
             Err(error) => return Err(ConsumeError::Partition { partition, offset: from, error }),
         }
         let unreadable = |error| ConsumeError::Unreadable { partition, offset: from, error };
-        let fetched = Fetched::read(said, (from, until), self.isolation, PLAIN_BYTES_MAX);
+        let fetched = Fetched::read(said, (from, until), self.isolation);
         let fetched = fetched.map_err(unreadable)?;
         self.go_on(partition, fetched.next_offset);
         Ok(if fetched.is_empty() { Taken::Nothing } else { Taken::Records(fetched) })

@@ -1,14 +1,19 @@
 //! Records whose schema lies in a registry, as Confluent's serializers write them: a zero, the schema's id in four
 //! bytes, and what that schema makes of the value.
+//!
+//! Neither the records nor the registry are trusted. Responses, parsed schemas, the cache and decoded values are limited in
+//! bytes, and every recursion is limited in depth.
 
 mod avro;
-mod number;
+mod output;
 mod protobuf;
+#[cfg(test)]
+mod tests;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::Read as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -26,11 +31,30 @@ pub const MAGIC: u8 = 0;
 /// A registry that needs longer does not answer.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// No schema is nearly so long.
-const SCHEMA_BYTES_MAX: u64 = 16 << 20;
+/// The limit for one response, and for the text of a schema with all its references. Confluent's registry stores each
+/// schema in a Kafka record of at most 1 MB by default.
+const SCHEMA_TEXT_BYTES_MAX: usize = 2 << 20;
 
-/// Schemas that others refer to, and those to which these refer.
+/// The limit for the estimated memory of a parsed schema with all its references.
+const SCHEMA_BYTES_MAX: usize = 32 << 20;
+
+/// The limit for the estimated memory of all cached schemas and errors.
+const CACHE_BYTES_MAX: usize = 64 << 20;
+
+/// The estimated memory of a cache entry with its error message.
+const ENTRY_BYTES: usize = 2048;
+
+/// The memory that `barnabas consume` and `barnabas produce` may use to convert one key or value.
+pub const COMMAND_VALUE_BYTES_MAX: usize = 512 << 20;
+
+/// The limit for the direct and indirect references of a schema.
 const REFERENCES_MAX: usize = 200;
+
+/// The deepest nesting of records or messages in a value.
+const DEPTH_MAX: usize = 64;
+
+/// The longest name in a schema, in bytes. Parsers repeat a namespace in each name that it contains.
+const NAME_BYTES_MAX: usize = 512;
 
 /// Asks for a descriptor instead of the text of a `.proto` file.
 const SERIALIZED: &str = "?format=serialized";
@@ -39,7 +63,26 @@ const SERIALIZED: &str = "?format=serialized";
 #[derive(Debug)]
 pub struct Registry {
     server: Server,
-    schemas: HashMap<u32, Result<Schema, String>>,
+    cache: HashMap<u32, Entry>,
+    /// The sum of [`Entry::bytes`].
+    cache_bytes: usize,
+    value_bytes_max: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    schema: Result<Schema, String>,
+    /// The estimated memory of the entry.
+    bytes: usize,
+    /// True after a value with this schema could not be decoded.
+    has_failed: bool,
+}
+
+/// Counts estimated memory against a limit before it is allocated.
+#[derive(Debug)]
+struct Budget {
+    used: usize,
+    limit: usize,
 }
 
 #[derive(Debug)]
@@ -72,11 +115,12 @@ pub struct SchemaRef {
 /// What has become of a key or a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {
-    Json(String),
+    /// The JSON text, and the schema with which it can be encoded again.
+    Json(String, SchemaRef),
     /// It was not written with a schema.
     Plain,
-    /// It was, and cannot be read. The first time a schema is in the way this says why.
-    Unreadable(Option<String>),
+    /// Decoding failed. `is_first` is true for the first failure with this schema.
+    Unreadable { reason: String, is_first: bool },
 }
 
 /// What a registry answers.
@@ -92,13 +136,17 @@ struct Answer {
 
 #[derive(Deserialize)]
 struct Reference {
+    /// The Avro type or the Protobuf file that the referenced schema defines.
+    name: String,
     subject: String,
     version: u32,
 }
 
 impl Registry {
     /// A registry at an address such as `http://localhost:8081`, perhaps with `user:password@` before the host.
-    pub fn new(url: &str) -> Self {
+    ///
+    /// `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
+    pub fn new(url: &str, value_bytes_max: usize) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let (user, place) = match rest.rsplit_once('@') {
             Some((user, place)) => (Some(user), place),
@@ -110,46 +158,33 @@ impl Registry {
             url,
             authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
         };
-        Self { server, schemas: HashMap::new() }
+        Self { server, cache: HashMap::new(), cache_bytes: 0, value_bytes_max }
     }
 
     /// Reads a key or a value. Blocks while it asks for a schema that is new.
     pub fn decode(&mut self, bytes: &[u8]) -> Decoded {
         let Some((id, body)) = split(bytes) else { return Decoded::Plain };
-        let is_new = !self.schemas.contains_key(&id);
-        let read = match self.known(id) {
-            Ok(Schema::Avro(schema)) => schema.to_json(body).map_err(str::to_owned),
-            Ok(Schema::Protobuf(schema)) => schema.to_json(body).map_err(str::to_owned),
-            Ok(Schema::Json) => json(body).map_err(str::to_owned),
-            Err(why) => Err(why.clone()),
+        let bytes_max = self.value_bytes_max;
+        let entry = self.entry(id);
+        let decoded = match &entry.schema {
+            Ok(Schema::Avro(schema)) => schema.to_json(body, bytes_max).map(|json| (json, None)),
+            Ok(Schema::Protobuf(schema)) => schema.to_json(body, bytes_max),
+            Ok(Schema::Json) => json(body).map(|json| (json, None)).map_err(str::to_owned),
+            Err(error) => Err(error.clone()),
         };
-        match read {
-            Ok(json) => Decoded::Json(json),
-            Err(why) => Decoded::Unreadable(is_new.then(|| format!("schema {id}: {why}"))),
+        match decoded {
+            Ok((json, message)) => Decoded::Json(json, SchemaRef { id, message }),
+            Err(error) => Decoded::Unreadable {
+                reason: format!("schema {id}: {}", shorten(&error)),
+                is_first: !std::mem::replace(&mut entry.has_failed, true),
+            },
         }
     }
 
-    /// Has those schemas asked for again that could not be had. Of very many it keeps none: whoever writes what only
-    /// looks like records with a schema must not fill the memory of a node that shows them.
+    /// Removes cached errors, so that their schemas are requested again.
     pub fn forget_failures(&mut self) {
-        const SCHEMAS_MAX: usize = 1_000;
-        self.schemas.retain(|_, schema| schema.is_ok());
-        if self.schemas.len() > SCHEMAS_MAX {
-            self.schemas.clear();
-        }
-    }
-
-    /// By which schema a key or a value was written that has been read before.
-    pub fn schema_of(&self, bytes: &[u8]) -> Option<SchemaRef> {
-        let (id, mut body) = split(bytes)?;
-        let message = match self.schemas.get(&id)?.as_ref().ok()? {
-            Schema::Protobuf(schema) => {
-                let message = schema.named(&mut body).ok()?;
-                Some(message).filter(|message| Some(&**message) != schema.first())
-            }
-            Schema::Avro(_) | Schema::Json => None,
-        };
-        Some(SchemaRef { id, message })
+        self.cache.retain(|_, entry| entry.schema.is_ok());
+        self.cache_bytes = self.cache.values().map(|entry| entry.bytes).sum();
     }
 
     /// Writes JSON by a schema. Blocks as [`Self::decode`] does.
@@ -160,9 +195,10 @@ impl Registry {
         let SchemaRef { id, message } = by;
         let parse =
             || serde_json::from_str(json).map_err(|error| format!("it is no JSON: {error}"));
-        let body = match self.known(*id).as_ref().map_err(Clone::clone)? {
-            Schema::Avro(schema) => schema.to_bytes(&parse()?)?,
-            Schema::Protobuf(schema) => schema.to_bytes(&parse()?, message.as_deref())?,
+        let budget = Budget::new(self.value_bytes_max);
+        let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
+            Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
+            Schema::Protobuf(schema) => schema.to_bytes(json, message.as_deref())?,
             // As Confluent's serializers write it unless they are told to judge it too.
             Schema::Json => {
                 let _is_json: Value = parse()?;
@@ -186,52 +222,100 @@ impl Registry {
         Ok(found.map(|Newest { id }| SchemaRef { id, message: None }))
     }
 
-    fn known(&mut self, id: u32) -> &Result<Schema, String> {
-        self.schemas.entry(id).or_insert_with(|| self.server.schema(id))
+    /// Returns the cache entry of a schema, and fetches the schema if necessary. A full cache is emptied.
+    fn entry(&mut self, id: u32) -> &mut Entry {
+        if self.cache_bytes > CACHE_BYTES_MAX - SCHEMA_BYTES_MAX && !self.cache.contains_key(&id) {
+            (self.cache, self.cache_bytes) = (HashMap::new(), 0);
+        }
+        self.cache.entry(id).or_insert_with(|| {
+            let mut budget = Budget::new(SCHEMA_BYTES_MAX - ENTRY_BYTES);
+            let schema = self.server.schema(id, &mut budget).map_err(|error| shorten(&error));
+            let bytes = ENTRY_BYTES + if schema.is_ok() { budget.used } else { 0 };
+            self.cache_bytes += bytes;
+            Entry { schema, bytes, has_failed: false }
+        })
+    }
+}
+
+impl Budget {
+    fn new(limit: usize) -> Self {
+        Self { used: 0, limit }
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<(), String> {
+        self.used = self.used.saturating_add(bytes);
+        if self.used > self.limit {
+            return Err(format!("decoding needs more than the limit of {} bytes", self.limit));
+        }
+        Ok(())
+    }
+}
+
+/// Collects the text of a schema and of all schemas that it references.
+struct Download<'a> {
+    server: &'a Server,
+    /// The query string of each request.
+    query: &'a str,
+    deadline: Instant,
+    /// The references that have been followed, including those that are still in progress.
+    names: HashSet<String>,
+    text_bytes: usize,
+    /// Each schema follows the schemas that it references.
+    texts: Vec<String>,
+}
+
+impl Download<'_> {
+    fn add(&mut self, response: Answer) -> Result<(), String> {
+        let names = response
+            .references
+            .iter()
+            .map(|one| one.name.len() + one.subject.len() + size_of::<Reference>());
+        self.text_bytes += response.schema.len() + names.sum::<usize>();
+        if self.text_bytes > SCHEMA_TEXT_BYTES_MAX {
+            return Err(format!(
+                "the schema and its references exceed {SCHEMA_TEXT_BYTES_MAX} bytes"
+            ));
+        }
+        for Reference { name, subject, version } in response.references {
+            if !self.names.insert(name) {
+                continue;
+            }
+            if self.names.len() > REFERENCES_MAX {
+                return Err(format!("the schema has more than {REFERENCES_MAX} references"));
+            }
+            if Instant::now() > self.deadline {
+                return Err("the registry took too long to return the references".to_owned());
+            }
+            // Protobuf subjects are named after file paths.
+            let subject = subject.replace('%', "%25").replace('/', "%2F");
+            let path = format!("subjects/{subject}/versions/{version}{}", self.query);
+            self.add(self.server.ask(&path)?)?;
+        }
+        self.texts.push(response.schema);
+        Ok(())
     }
 }
 
 impl Server {
-    fn schema(&self, id: u32) -> Result<Schema, String> {
-        let place = format!("schemas/ids/{id}");
-        let answer = self.ask(&place)?;
-        let mut references = Vec::new();
-        match answer.schema_type.as_deref().unwrap_or("AVRO") {
-            "AVRO" => {
-                self.follow(&answer.references, "", &mut references)?;
-                AvroSchema::parse(&answer.schema, &references).map(Schema::Avro)
-            }
+    fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, String> {
+        let path = format!("schemas/ids/{id}");
+        let response = self.ask(&path)?;
+        let texts = |response: Answer, query: &'static str| {
+            let deadline = Instant::now() + 3 * ANSWER_MAX;
+            let (names, texts) = Default::default();
+            let mut download =
+                Download { server: self, query, deadline, names, text_bytes: 0, texts };
+            download.add(response).map(|()| download.texts)
+        };
+        match response.schema_type.as_deref().unwrap_or("AVRO") {
+            "AVRO" => AvroSchema::parse(&texts(response, "")?, budget).map(Schema::Avro),
             "PROTOBUF" => {
-                let descriptor = descriptor(&self.ask(&(place + SERIALIZED))?.schema)?;
-                self.follow(&answer.references, SERIALIZED, &mut references)?;
-                let imports = references.iter().map(|one| self::descriptor(one));
-                let imports = imports.collect::<Result<Vec<_>, _>>()?;
-                let schema = ProtobufSchema::parse(&descriptor, &imports);
-                schema.map(Schema::Protobuf).map_err(str::to_owned)
+                let texts = texts(self.ask(&(path + SERIALIZED))?, SERIALIZED)?;
+                ProtobufSchema::parse(&texts, budget).map(Schema::Protobuf)
             }
             "JSON" => Ok(Schema::Json),
-            other => Err(format!("{other} is no kind of schema that is known here")),
+            other => Err(format!("the schema type {other} is not supported")),
         }
-    }
-
-    /// The schemas that are referred to, each after those to which it refers.
-    fn follow(
-        &self,
-        wanted: &[Reference],
-        format: &str,
-        found: &mut Vec<String>,
-    ) -> Result<(), String> {
-        for Reference { subject, version } in wanted {
-            if found.len() >= REFERENCES_MAX {
-                return Err("it refers to too many others".to_owned());
-            }
-            // Those of Protobuf are called after the paths of their files.
-            let subject = subject.replace('%', "%25").replace('/', "%2F");
-            let answer = self.ask(&format!("subjects/{subject}/versions/{version}{format}"))?;
-            self.follow(&answer.references, format, found)?;
-            found.push(answer.schema);
-        }
-        Ok(())
     }
 
     fn ask(&self, path: &str) -> Result<Answer, String> {
@@ -251,8 +335,12 @@ impl Server {
             Err(ureq::Error::StatusCode(404)) => return Ok(None),
             Err(error) => return Err(why(&error)),
         };
-        let body = answer.into_body().into_reader().take(SCHEMA_BYTES_MAX);
-        serde_json::from_reader(body).map(Some).map_err(|error| why(&error))
+        let mut body = Vec::new();
+        let mut reader = answer.into_body().into_reader().take(SCHEMA_TEXT_BYTES_MAX as u64 + 1);
+        if reader.read_to_end(&mut body).map_err(|error| why(&error))? > SCHEMA_TEXT_BYTES_MAX {
+            return Err(format!("the response from {url} exceeds {SCHEMA_TEXT_BYTES_MAX} bytes"));
+        }
+        serde_json::from_slice(&body).map(Some).map_err(|error| why(&error))
     }
 }
 
@@ -286,9 +374,16 @@ impl From<SchemaRef> for Value {
     }
 }
 
-fn descriptor(schema: &str) -> Result<Vec<u8>, String> {
-    let decoded = BASE64_STANDARD.decode(schema);
-    decoded.map_err(|_| "the registry gives no descriptors of Protobuf".to_owned())
+fn check_name(name: &str) -> Result<&str, String> {
+    match name.len() {
+        ..=NAME_BYTES_MAX => Ok(name),
+        length => Err(format!("a name has {length} bytes, but the limit is {NAME_BYTES_MAX}")),
+    }
+}
+
+/// Shortens an error message, which can quote a schema or a value, and removes its control characters.
+fn shorten(error: &str) -> String {
+    error.chars().filter(|character| !character.is_control()).take(300).collect()
 }
 
 /// The text as it stands, if it is JSON, on one line.

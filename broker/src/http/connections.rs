@@ -132,6 +132,8 @@ where
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_BYTES_MAX);
+    // Otherwise hyper copies a body for TLS and drops it, which releases its charge in `RecordMemory` too early.
+    http.writev(true);
     // A peer that is slow, gone or no browser is no event of ours.
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }

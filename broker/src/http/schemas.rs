@@ -3,7 +3,6 @@
 //! Nobody waits long for a registry that does not answer: what is not known in time is shown as it is, and perhaps as
 //! JSON the next time.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use crate::admin::look::Part;
 use crate::client::registry::{Decoded, MAGIC, Registry};
 use crate::config::tls::Secret;
 
@@ -20,21 +20,24 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// A schema that could not be had is asked for again after this time.
 const FAILURES_KEPT: Duration = Duration::from_secs(30);
 
+/// The memory for decoding one key or value. The lock on the registry allows only one at a time.
+const VALUE_BYTES_MAX: usize = 32 << 20;
+
 #[derive(Debug)]
 pub(super) struct Schemas(Option<Arc<Mutex<Known>>>);
 
 #[derive(Debug)]
 struct Known {
     registry: Registry,
-    /// Why schemas cannot be read, by the bytes that name them.
-    failures: HashMap<Bytes, String>,
+    /// True if a failure has been logged since `failures_since`. Producers choose the schema IDs, so only one is logged.
+    has_logged: bool,
     failures_since: Instant,
 }
 
 /// What has become of a key or a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Read {
-    Json(String),
+    Json(Part),
     /// It has a schema, and cannot be read: why.
     Unreadable(String),
     /// It has none, as far as is known.
@@ -45,8 +48,8 @@ impl Schemas {
     pub(super) fn new(registry: Option<&Secret>) -> Self {
         let known = |url: &Secret| {
             Arc::new(Mutex::new(Known {
-                registry: Registry::new(url.reveal()),
-                failures: HashMap::new(),
+                registry: Registry::new(url.reveal(), VALUE_BYTES_MAX),
+                has_logged: false,
                 failures_since: Instant::now(),
             }))
         };
@@ -57,19 +60,22 @@ impl Schemas {
         self.0.is_some()
     }
 
-    /// Reads whole keys or values; the answers come in their order.
-    pub(super) async fn read(&self, parts: Vec<Bytes>) -> Vec<Read> {
+    /// Reads whole keys or values; the answers come in their order. At most `json_bytes` of each JSON text are kept.
+    pub(super) async fn read(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<Read> {
         let unknown = vec![Read::Plain; parts.len()];
         let Some(known) = self.0.clone() else { return unknown };
         if !parts.iter().any(|part| part.first() == Some(&MAGIC)) {
             return unknown;
         }
+        let deadline = Instant::now() + PATIENCE;
         let work = tokio::task::spawn_blocking(move || {
-            let mut known = known.try_lock_for(PATIENCE)?;
+            let mut known = known.try_lock_until(deadline)?;
             known.forget(Instant::now());
-            Some(parts.iter().map(|part| known.read(part)).collect())
+            let read =
+                |part: &Bytes| (Instant::now() < deadline).then(|| known.read(part, json_bytes));
+            parts.iter().map(read).collect::<Option<Vec<Read>>>()
         });
-        // Whoever gives up here leaves the work to go on: the next look finds what it has learnt.
+        // After a timeout, the current schema is still fetched and cached for the next request.
         match timeout(PATIENCE, work).await {
             Ok(Ok(Some(read))) => read,
             Ok(Ok(None) | Err(_)) | Err(_) => unknown,
@@ -81,23 +87,24 @@ impl Known {
     fn forget(&mut self, now: Instant) {
         if now.saturating_duration_since(self.failures_since) >= FAILURES_KEPT {
             self.registry.forget_failures();
-            self.failures.clear();
+            self.has_logged = false;
             self.failures_since = now;
         }
     }
 
-    fn read(&mut self, part: &Bytes) -> Read {
-        let schema = part.slice(..part.len().min(5));
+    fn read(&mut self, part: &Bytes, json_bytes: usize) -> Read {
         match self.registry.decode(part) {
-            Decoded::Json(json) => Read::Json(json),
+            Decoded::Json(json, _) => {
+                let json = json.as_bytes();
+                let beginning = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));
+                Read::Json(Part { beginning, size: json.len() })
+            }
             Decoded::Plain => Read::Plain,
-            Decoded::Unreadable(why) => {
-                if let Some(why) = why {
-                    tracing::info!("The page shows records as they are: {why}");
-                    self.failures.insert(Bytes::copy_from_slice(&schema), why);
+            Decoded::Unreadable { reason, is_first } => {
+                if is_first && !std::mem::replace(&mut self.has_logged, true) {
+                    tracing::info!("The web console failed to decode a record: {reason}");
                 }
-                let why = self.failures.get(&schema).cloned();
-                Read::Unreadable(why.unwrap_or_else(|| "its schema does not fit".to_owned()))
+                Read::Unreadable(reason)
             }
         }
     }

@@ -12,6 +12,7 @@ mod cluster;
 mod commands;
 mod compaction;
 mod crash;
+mod decoding;
 mod descriptors;
 mod directories;
 mod ecosystem;

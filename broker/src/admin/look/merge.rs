@@ -74,10 +74,19 @@ mod tests {
             key: None,
             value: None,
             headers: Vec::new(),
+            note: None,
         };
         let records: Vec<Record> = (10..).zip(times).map(record).collect();
         let span = Span { from: 10, to: 10 + records.len() as i64 };
-        Seen { partition, span, records, looked_at: times.len(), bytes: 0, is_last: true }
+        Seen {
+            partition,
+            span,
+            records,
+            looked_at: times.len(),
+            bytes: 0,
+            kept_bytes: 0,
+            is_last: true,
+        }
     }
 
     fn places(page: &Page) -> Vec<(i32, i64)> {

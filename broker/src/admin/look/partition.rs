@@ -1,15 +1,21 @@
 //! Looking into one partition: committed records only, and of what is large no more than is shown.
 
+use std::io;
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
+use protocol_codec::records::BatchHeader;
+use protocol_codec::records::compression::DecompressError;
 use protocol_codec::wire::Records;
 use storage::TopicPartition;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
 
 use super::{Part, Record, Wanted};
 use crate::admin::asking::by_leader;
 use crate::admin::offsets::not_led;
-use crate::blocking;
 use crate::client::cluster::{Broker, Cluster, ClusterError, check};
 use crate::client::consumer::{ConsumerRecord, Fetched, Isolation, UnreadableRecords};
 use crate::client::registry;
@@ -19,6 +25,25 @@ const FETCH_BYTES: i32 = 256 << 10;
 
 /// What that may decompress to. A visitor of the page chooses the topic, and others what is in it.
 const PLAIN_BYTES_MAX: usize = 64 << 20;
+
+/// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
+const DECOMPRESSIONS_MAX: usize = 2;
+
+/// A record's headers are kept until there are this many or they take this many bytes.
+const HEADERS_MAX: usize = 100;
+const HEADER_BYTES_MAX: usize = 8 << 10;
+
+/// The bytes that are kept of one header key or value.
+const HEADER_PART_BYTES: usize = 1024;
+
+/// The limits for reading one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Fetched and decompressed bytes.
+    pub(super) read_bytes: usize,
+    /// The memory of the returned records.
+    pub(super) kept_bytes: usize,
+}
 
 /// Offsets from one up to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +60,10 @@ pub(super) struct Seen {
     pub(super) span: Span,
     pub(super) records: Vec<Record>,
     pub(super) looked_at: usize,
-    /// What was read for it.
+    /// Fetched and decompressed bytes.
     pub(super) bytes: usize,
+    /// The memory of `records`.
+    pub(super) kept_bytes: usize,
     /// There is nothing more this way, at the moment.
     pub(super) is_last: bool,
 }
@@ -44,10 +71,10 @@ pub(super) struct Seen {
 /// When a look ends; the next one goes on there.
 #[derive(Clone, Copy, Debug)]
 enum End {
-    /// With so many records, or after so many bytes.
-    Enough { records: usize, bytes: usize },
-    /// As soon as it is clear that the whole span is more than so many bytes.
-    TooLarge { bytes: usize },
+    /// With the wanted number of records, or at a limit.
+    Enough,
+    /// As soon as it is clear that the whole span exceeds a limit.
+    TooLarge,
 }
 
 /// Looks from the beginning of the span on, until there are enough records.
@@ -56,9 +83,9 @@ pub(super) async fn look_on(
     partition: &TopicPartition,
     span: Span,
     wanted: &Wanted,
-    bytes: usize,
+    limits: Limits,
 ) -> Result<Seen, ClusterError> {
-    look(broker, partition, span, wanted, End::Enough { records: wanted.records, bytes }).await
+    look(broker, partition, span, wanted, limits, End::Enough).await
 }
 
 /// Looks at the end of the span, and as far back as one look may go.
@@ -67,17 +94,17 @@ pub(super) async fn look_back(
     partition: &TopicPartition,
     span: Span,
     wanted: &Wanted,
-    bytes: usize,
+    limits: Limits,
 ) -> Result<Seen, ClusterError> {
     let mut span = span;
     loop {
-        let seen = look(broker, partition, span, wanted, End::TooLarge { bytes }).await?;
+        let seen = look(broker, partition, span, wanted, limits, End::TooLarge).await?;
         let length = span.to - span.from;
         // Behind an open transaction there is nothing to be seen yet.
         if seen.span.to >= span.to || seen.is_last || length <= 1 {
             return Ok(Seen { span, is_last: false, ..seen });
         }
-        span.from = span.to - fitting(&seen, bytes).clamp(1, length / 2);
+        span.from = span.to - fitting(&seen, limits.read_bytes).clamp(1, length / 2);
     }
 }
 
@@ -92,6 +119,7 @@ async fn look(
     partition: &TopicPartition,
     span: Span,
     wanted: &Wanted,
+    limits: Limits,
     end: End,
 ) -> Result<Seen, ClusterError> {
     let number = partition.partition;
@@ -101,27 +129,59 @@ async fn look(
         records: Vec::new(),
         looked_at: 0,
         bytes: 0,
+        kept_bytes: 0,
         is_last: false,
     };
-    let records_max = match end {
-        End::Enough { records, .. } => records,
-        End::TooLarge { .. } => usize::MAX,
+    let records_max = wanted.records;
+    let is_full = move |seen: &Seen| {
+        seen.kept_bytes >= limits.kept_bytes
+            || matches!(end, End::Enough) && seen.records.len() >= records_max
     };
     let goes_on = |seen: &Seen| match end {
-        End::Enough { records, bytes } => seen.records.len() < records && seen.bytes < bytes,
-        End::TooLarge { bytes } => seen.bytes == 0 || fitting(seen, bytes) >= span.to - span.from,
+        End::Enough => seen.bytes < limits.read_bytes,
+        End::TooLarge => seen.bytes == 0 || fitting(seen, limits.read_bytes) >= span.to - span.from,
     };
-    while seen.span.to < span.to && goes_on(&seen) {
+    while seen.span.to < span.to && !is_full(&seen) && goes_on(&seen) {
         let data = fetch(broker, partition, seen.span.to).await?;
         seen.bytes += data.records.as_ref().map_or(0, Records::len);
         let before = seen.span.to;
-        blocking::allow_heavy(|| read(data, span.to, wanted, records_max, &mut seen))?;
+        let wanted = wanted.clone();
+        let work = move || read(data, span.to, &wanted, is_full, &mut seen).map(|()| seen);
+        seen = decompress(work).await?;
         if seen.span.to == before {
             seen.is_last = true;
             break;
         }
     }
     Ok(seen)
+}
+
+/// Runs `work` on one of a few dedicated threads, which exit when they are idle.
+///
+/// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
+/// grow with the number of threads.
+async fn decompress(
+    work: impl FnOnce() -> Result<Seen, ClusterError> + Send + 'static,
+) -> Result<Seen, ClusterError> {
+    static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
+    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread()
+            .max_blocking_threads(DECOMPRESSIONS_MAX)
+            .thread_name("console")
+            .build()
+    });
+    let failed = |error: String| ClusterError::Refused {
+        code: ErrorCode::UnknownServerError,
+        message: Some(format!("failed to read records: {error}")),
+    };
+    let threads = THREADS.as_ref().map_err(|error| failed(error.to_string()))?;
+    // The permit keeps the work of cancelled requests from piling up in the pool's queue.
+    let permit = PERMITS.acquire().await;
+    let task = threads.spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.map_err(|error| failed(error.to_string()))?
 }
 
 /// One record with all that is in it; none where it was cleaned away or belongs to no committed transaction.
@@ -137,10 +197,8 @@ pub async fn whole(
         let leaders = by_leader(cluster, std::slice::from_ref(partition)).await?;
         let leader = leaders.into_keys().next().ok_or_else(|| not_led(partition))?;
         let broker = cluster.broker(leader).await?;
-        Ok(look(&broker, partition, span, &wanted, End::Enough { records: 1, bytes: 1 })
-            .await?
-            .records
-            .pop())
+        let limits = Limits { read_bytes: 1, kept_bytes: 1 };
+        Ok(look(&broker, partition, span, &wanted, limits, End::Enough).await?.records.pop())
     };
     cluster.persist(look_once).await
 }
@@ -184,7 +242,7 @@ fn read(
     data: PartitionData,
     end: i64,
     wanted: &Wanted,
-    records_max: usize,
+    is_full: impl Fn(&Seen) -> bool,
     seen: &mut Seen,
 ) -> Result<(), ClusterError> {
     let (partition, from) = (seen.partition, seen.span.to);
@@ -192,22 +250,70 @@ fn read(
         code: ErrorCode::InvalidRecord,
         message: Some(format!("partition {partition}, from offset {from} on: {error}")),
     };
-    let isolation = Isolation::ReadCommitted;
-    let fetched = Fetched::read(data, (from, Some(end)), isolation, PLAIN_BYTES_MAX);
-    let fetched = fetched.map_err(unreadable)?;
-    for record in fetched.records() {
-        let record = record.map_err(unreadable)?;
-        if seen.records.len() >= records_max {
-            return Ok(());
+    let fetched =
+        Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;
+    let mut records = fetched.records_within(PLAIN_BYTES_MAX);
+    while !is_full(seen) {
+        match records.next_record() {
+            Ok(Some(record)) => {
+                seen.looked_at += 1;
+                seen.span.to = record.offset + 1;
+                if has(&record, wanted.text.as_bytes()) {
+                    let record = kept(&record, wanted);
+                    seen.kept_bytes += memory(&record);
+                    seen.records.push(record);
+                }
+                continue;
+            }
+            Ok(None) => seen.span.to = fetched.next_offset.min(end),
+            // The next fetch starts at this batch and has the whole limit for it.
+            Err(UnreadableRecords::Decompress(DecompressError::TooLarge { .. }))
+                if seen.span.to > from => {}
+            Err(error @ UnreadableRecords::Decompress(DecompressError::TooLarge { .. })) => {
+                let batch = records.batch().ok_or_else(|| unreadable(error))?;
+                seen.span.to = batch.next_offset().min(end);
+                seen.records.push(placeholder(partition, from, batch));
+            }
+            Err(error) => return Err(unreadable(error)),
         }
-        seen.looked_at += 1;
-        seen.span.to = record.offset + 1;
-        if has(&record, wanted.text.as_bytes()) {
-            seen.records.push(kept(&record, wanted));
-        }
+        break;
     }
-    seen.span.to = fetched.next_offset.min(end);
+    seen.bytes += records.decompressed_bytes();
     Ok(())
+}
+
+/// Returns a record that stands for the part of a batch, from `offset` on, that is too large to decompress.
+fn placeholder(partition: i32, offset: i64, batch: &BatchHeader) -> Record {
+    let (last, limit) = (batch.last_offset(), PLAIN_BYTES_MAX >> 20);
+    let note = format!(
+        "Offsets {offset} to {last} are not shown because their batch decompresses to more than {limit} MiB. Use barnabas consume to read them."
+    );
+    let timestamp = batch.max_timestamp;
+    Record {
+        partition,
+        offset,
+        timestamp,
+        key: None,
+        value: None,
+        headers: Vec::new(),
+        note: Some(note),
+    }
+}
+
+/// Returns the approximate memory of a record in bytes.
+fn memory(record: &Record) -> usize {
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| size_of_val(header) + header.0.len() + length(header.1.as_ref()));
+    size_of::<Record>()
+        + length(record.key.as_ref())
+        + length(record.value.as_ref())
+        + headers.sum::<usize>()
+}
+
+fn length(part: Option<&Part>) -> usize {
+    part.map_or(0, |part| part.beginning.len())
 }
 
 fn has(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
@@ -222,20 +328,36 @@ fn has(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
 }
 
 fn kept(record: &ConsumerRecord<'_>, wanted: &Wanted) -> Record {
+    let prefix = |part: &[u8], bytes: usize| Part {
+        beginning: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
+        size: part.len(),
+    };
     let part = |part: &[u8]| {
         let has_schema =
             part.first() == Some(&registry::MAGIC) && part.len() <= wanted.schema_bytes;
-        let bytes = if has_schema { part.len() } else { wanted.part_bytes };
-        let beginning = Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part));
-        Part { beginning, size: part.len() }
+        prefix(part, if has_schema { part.len() } else { wanted.part_bytes })
     };
-    let name = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
+    let (mut headers, mut header_bytes) = (Vec::new(), 0);
+    for header in record.headers.take(HEADERS_MAX) {
+        if header_bytes >= HEADER_BYTES_MAX || header.key.len() > HEADER_PART_BYTES {
+            break;
+        }
+        let value = header.value.map(|value| prefix(value, HEADER_PART_BYTES));
+        header_bytes += header.key.len() + length(value.as_ref());
+        headers.push((String::from_utf8_lossy(header.key).into_owned(), value));
+    }
+    let (shown, all) = (headers.len(), record.headers.len());
     Record {
         partition: record.partition,
         offset: record.offset,
         timestamp: record.timestamp_ms,
         key: record.key.map(part),
         value: record.value.map(part),
-        headers: record.headers.map(|one| (name(one.key), one.value.map(part))).collect(),
+        headers,
+        note: (shown < all).then(|| {
+            format!(
+                "Only {shown} of {all} headers are shown. Use barnabas consume to read all of them."
+            )
+        }),
     }
 }

@@ -75,11 +75,15 @@ impl ConsumeArgs {
                 && let Some(fetched) = consumer.next().await?
             {
                 let before = records;
-                for record in fetched.iter().flat_map(|one| one.records()) {
-                    let record = record.map_err(|error| Failure::new(error.to_string()))?;
-                    let length = |field: Option<&[u8]>| field.map_or(0, |bytes| bytes.len() as u64);
-                    records += 1;
-                    bytes += length(record.key) + length(record.value);
+                for mut reader in fetched.iter().map(|one| one.records()) {
+                    while let Some(record) =
+                        reader.next_record().map_err(|error| Failure::new(error.to_string()))?
+                    {
+                        let length =
+                            |field: Option<&[u8]>| field.map_or(0, |bytes| bytes.len() as u64);
+                        records += 1;
+                        bytes += length(record.key) + length(record.value);
+                    }
                 }
                 progress.add(records - before);
             }

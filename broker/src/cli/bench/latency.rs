@@ -125,13 +125,16 @@ impl LatencyArgs {
             if now - last > self.place.cluster.patience() {
                 return Err(Failure::new(format!("{left} records have not come back")));
             }
-            for record in fetched.iter().flat_map(|one| one.records()) {
-                let record = record.map_err(|error| Failure::new(error.to_string()))?;
-                if let Some(sent) = run.sent(record.value.unwrap_or_default()) {
-                    run.latencies.end(&[sent], now);
-                    progress.add(1);
-                    left = left.saturating_sub(1);
-                    last = now;
+            for mut reader in fetched.iter().map(|one| one.records()) {
+                while let Some(record) =
+                    reader.next_record().map_err(|error| Failure::new(error.to_string()))?
+                {
+                    if let Some(sent) = run.sent(record.value.unwrap_or_default()) {
+                        run.latencies.end(&[sent], now);
+                        progress.add(1);
+                        left = left.saturating_sub(1);
+                        last = now;
+                    }
                 }
             }
         }

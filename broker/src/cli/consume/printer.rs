@@ -15,10 +15,13 @@ use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::zone::ZoneArgs;
 use crate::client::consumer::{ConsumerRecord, Fetched};
-use crate::client::registry::{Decoded, Registry};
+use crate::client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 
 /// More than this is written at once.
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// The output is also flushed after this many records, because even an empty record takes memory until then.
+const BUFFER_RECORDS: u64 = 64 << 10;
 
 pub(in crate::cli) struct Printer {
     topic: String,
@@ -81,7 +84,10 @@ impl Printer {
             bytes,
             zone: args.zone.clone(),
             grep: args.grep.clone(),
-            registry: args.registry.as_deref().map(Registry::new),
+            registry: args
+                .registry
+                .as_deref()
+                .map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX)),
             left: args.count,
             before_ms: None,
             left_out: BTreeMap::new(),
@@ -103,14 +109,14 @@ impl Printer {
                 "partition {partition}: {deleted} offsets were deleted before they were read"
             ));
         }
-        for record in fetched.records() {
-            let record =
-                record.map_err(|error| Failure::new(format!("partition {partition}: {error}")))?;
+        let unreadable = |error| Failure::new(format!("partition {partition}: {error}"));
+        let mut records = fetched.records();
+        while let Some(record) = records.next_record().map_err(unreadable)? {
             if self.before_ms.is_some_and(|before| record.timestamp_ms >= before) {
                 self.left_out.entry(partition).or_insert(record.offset);
             }
-            let key = self.read(record.key);
-            let value = self.read(record.value);
+            let (key, key_schema) = self.read(record.key).unzip();
+            let (value, value_schema) = self.read(record.value).unzip();
             let shown = (shown(record.key, key.as_ref()), shown(record.value, value.as_ref()));
             if !self.wants(&record, shown) {
                 continue;
@@ -125,8 +131,9 @@ impl Printer {
                 silence.is_broken();
             }
             let place = self.place(partition, record.offset + 1);
-            delivery.print(place, |out| self.write(out, &record, shown));
-            if delivery.waiting() > BUFFER_BYTES {
+            delivery
+                .print(place, |out| self.write(out, &record, shown, (key_schema, value_schema)));
+            if delivery.waiting() > BUFFER_BYTES || self.printed.is_multiple_of(BUFFER_RECORDS) {
                 delivery.write().await?;
             }
         }
@@ -145,16 +152,12 @@ impl Printer {
         out: &mut Vec<u8>,
         record: &ConsumerRecord<'_>,
         (key, value): (Shown<'_>, Shown<'_>),
+        schemas: (Option<SchemaRef>, Option<SchemaRef>),
     ) {
-        let (Form::Json, Some(registry)) = (&self.form, &self.registry) else {
+        let (Form::Json, Some(_)) = (&self.form, &self.registry) else {
             let how = (self.bytes, &self.zone);
             return self.form.write(out, &self.topic, record, (key, value), how);
         };
-        let schema = |shown: Shown<'_>, field: Option<&[u8]>| match shown {
-            Shown::Json(_) => field.and_then(|bytes| registry.schema_of(bytes)),
-            Shown::AsItIs(_) => None,
-        };
-        let schemas = (schema(key, record.key), schema(value, record.value));
         records::write_with_schemas(out, &self.topic, record, (key, value), schemas);
         out.push(b'\n');
     }
@@ -186,12 +189,14 @@ impl Printer {
     }
 
     /// A key or a value as its schema says, if it has one.
-    fn read(&mut self, field: Option<&[u8]>) -> Option<String> {
+    fn read(&mut self, field: Option<&[u8]>) -> Option<(String, SchemaRef)> {
         match self.registry.as_mut()?.decode(field?) {
-            Decoded::Json(json) => Some(json),
-            Decoded::Plain | Decoded::Unreadable(None) => None,
-            Decoded::Unreadable(Some(why)) => {
-                complain(&format!("{why}; its records are shown as they are"));
+            Decoded::Json(json, schema) => Some((json, schema)),
+            Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
+            Decoded::Unreadable { reason, is_first: true } => {
+                complain(&format!(
+                    "{reason}; records that cannot be decoded are printed unchanged"
+                ));
                 None
             }
         }

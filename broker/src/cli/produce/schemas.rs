@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::parse::{Field, plain};
-use crate::client::registry::{Registry, SchemaRef};
+use crate::client::registry::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
 
 /// What of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,8 @@ struct Subject {
 impl Schemas {
     pub(super) fn new(registry: Option<&str>, topic: &str) -> Self {
         let subject = |part| Subject { name: format!("{topic}-{part}"), newest: None };
-        Self { registry: registry.map(Registry::new), key: subject("key"), value: subject("value") }
+        let registry = registry.map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX));
+        Self { registry, key: subject("key"), value: subject("value") }
     }
 
     /// The bytes that a record gets.

@@ -86,12 +86,13 @@ async fn read(cluster: &Cluster, topic: &str, from: Place, until: Place) -> Vec<
     let mut consumer = Consumer::new(cluster, topic.clone(), sections, isolation, PATIENCE);
     let mut numbers = Vec::new();
     while let Some(fetched) = consumer.next().await.unwrap() {
-        for record in fetched.iter().flat_map(Fetched::records) {
-            let record = record.unwrap();
-            assert_eq!({ record.headers }.next().unwrap().value, record.value);
-            let value = std::str::from_utf8(record.value.unwrap()).unwrap();
-            assert_eq!(value.parse(), Ok(record.timestamp_ms));
-            numbers.push(record.timestamp_ms);
+        for mut records in fetched.iter().map(Fetched::records) {
+            while let Some(record) = records.next_record().unwrap() {
+                assert_eq!({ record.headers }.next().unwrap().value, record.value);
+                let value = std::str::from_utf8(record.value.unwrap()).unwrap();
+                assert_eq!(value.parse(), Ok(record.timestamp_ms));
+                numbers.push(record.timestamp_ms);
+            }
         }
     }
     numbers.sort_unstable();
@@ -225,17 +226,53 @@ fn what_decompresses_to_too_much_is_read_in_parts() {
         batch.build().unwrap()
     };
     let both = [batch(0), batch(1)].concat();
-    let read = |from, plain_max| {
+    let read = |from, limit| {
         let records = Some(Records::Memory(both.clone().into()));
-        let said = PartitionData { records, ..Default::default() };
-        let fetched = Fetched::read(said, (from, None), Isolation::default(), plain_max);
-        fetched.map(|fetched| (fetched.records().count(), fetched.next_offset))
+        let data = PartitionData { records, ..Default::default() };
+        let fetched = Fetched::read(data, (from, None), Isolation::default()).unwrap();
+        let mut records = fetched.records_within(limit);
+        let mut offsets = Vec::new();
+        loop {
+            match records.next_record() {
+                Ok(Some(record)) => offsets.push(record.offset),
+                Ok(None) => return (offsets, false),
+                Err(UnreadableRecords::Decompress(DecompressError::TooLarge { .. })) => {
+                    return (offsets, true);
+                }
+                Err(error) => panic!("{error}"),
+            }
+        }
     };
-    assert_eq!(read(0, 10_000), Ok((2, 2)));
-    assert_eq!(read(0, 1_500), Ok((1, 1)));
-    assert_eq!(read(1, 1_500), Ok((1, 2)));
-    let too_large = DecompressError::TooLarge { limit: 500 };
-    assert_eq!(read(0, 500), Err(UnreadableRecords::Decompress(too_large)));
+    assert_eq!(read(0, 10_000), (vec![0, 1], false));
+    assert_eq!(read(0, 1_500), (vec![0], true));
+    assert_eq!(read(1, 1_500), (vec![1], false));
+    assert_eq!(read(0, 500), (vec![], true));
+}
+
+#[test]
+fn records_that_span_decompression_windows_are_read_intact() {
+    use Compression::{Gzip, Lz4, Snappy, Zstd};
+    // The sizes of the first record move the length prefix of the second one across the end of a 64 KiB window.
+    for kind in [Compression::None, Gzip, Snappy, Lz4, Zstd] {
+        for first in 65_515..65_530 {
+            let values = [vec![1; first], vec![2; 200_000], vec![], vec![3; 9]];
+            let mut batch = BatchBuilder::new().compression(kind, None);
+            for value in &values {
+                batch.append(0, None, Some(value), &[]).unwrap();
+            }
+            let records = Some(Records::Memory(batch.build().unwrap()));
+            let data = PartitionData { records, ..Default::default() };
+            let fetched = Fetched::read(data, (1, Some(3)), Isolation::default()).unwrap();
+            let mut records = fetched.records();
+            for value in &values[1..3] {
+                assert!(
+                    records.next_record().unwrap().unwrap().value == Some(value),
+                    "{kind:?} {first}"
+                );
+            }
+            assert!(records.next_record().unwrap().is_none());
+        }
+    }
 }
 
 async fn delete(cluster: &Cluster, topic: &str) {

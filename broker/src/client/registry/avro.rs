@@ -1,198 +1,148 @@
-//! Avro: a schema as its JSON text says, and bytes that were written by it, as JSON.
+//! Converts between Avro's binary encoding and plain JSON with `apache-avro`.
 //!
-//! The JSON is the plain one that people expect: the value of a union stands there without the name of its type. Bytes
-//! that are no text are `{"base64": "..."}`.
+//! In plain JSON, a union value appears without its type name, a decimal is a string, and bytes that are not UTF-8 are
+//! `{"base64": "..."}`. Other logical types appear as their underlying type.
 
 mod decode;
 mod encode;
 
 use std::collections::HashMap;
+use std::sync::{Arc, Once};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use apache_avro::schema::ResolvedSchema;
+use apache_avro::{AvroResult, Schema, util, validator};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// A schema within a schema within a schema; more is nobody's work.
-const NESTED_MAX: usize = 64;
+use super::{Budget, DEPTH_MAX, check_name};
 
-/// How bytes were written.
+/// The longest string, bytes or fixed value. The library allocates the declared length before it reads.
+const LENGTH_MAX: usize = 32 << 20;
+
+/// The largest size and scale of a decimal that is shown as a number. Converting one takes quadratic time.
+const DECIMAL_MAX: usize = 512;
+
+/// The deepest JSON nesting in a schema. This is also the limit of `serde_json`.
+const SCHEMA_DEPTH_MAX: usize = 128;
+
+/// The estimated memory of one parsed type, field or name.
+const NODE_BYTES: usize = 256;
+
+/// The custom field attribute that holds the default value as JSON text.
+const DEFAULT_ATTRIBUTE: &str = "barnabas.default";
+
+/// A record schema whose fields are the referenced schemas and, last, the schema itself.
 #[derive(Clone, Debug)]
-pub(super) struct AvroSchema {
-    root: Type,
-    /// Records, enums and fixed ones by their full names. They may contain themselves.
-    names: HashMap<String, Type>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Type {
-    Null,
-    Boolean,
-    Int,
-    Long,
-    Float,
-    Double,
-    Bytes,
-    String,
-    /// Bytes that are a number, with so many digits behind the point.
-    Decimal {
-        scale: u32,
-        size: Option<usize>,
-    },
-    Fixed(usize),
-    Enum(Vec<String>),
-    Array(Box<Self>),
-    Map(Box<Self>),
-    Union(Vec<Self>),
-    Record(Vec<Field>),
-    Named(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Field {
-    name: String,
-    kind: Type,
-    /// What is written if nothing is said.
-    default: Option<Value>,
-}
+pub(super) struct AvroSchema(Arc<Schema>);
 
 impl AvroSchema {
-    /// Reads a schema, after those that it refers to.
-    ///
-    /// # Errors
-    /// What is wrong with one of them, in a clause.
-    pub(super) fn parse(text: &str, references: &[String]) -> Result<Self, String> {
-        let mut names = HashMap::new();
-        for reference in references {
-            parse_into(reference, &mut names)?;
+    /// Parses `texts`, in which each schema follows the schemas that it references. The last one describes the values.
+    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, String> {
+        configure_library();
+        let mut fields = Vec::new();
+        for (index, text) in texts.iter().enumerate() {
+            fields.push(
+                json!({ "name": format!("f{index}"), "type": reduce(parse(text)?, 1, budget)? }),
+            );
         }
-        let root = parse_into(text, &mut names)?;
-        Ok(Self { root, names })
+        // The library's own support for references recurses from one schema into the next.
+        let all = json!({ "type": "record", "name": "BarnabasSchemas", "fields": fields });
+        Schema::parse(all).map(|schema| Self(Arc::new(schema))).map_err(|error| error.to_string())
+    }
+
+    /// Returns the schema of the values and all named types.
+    fn resolve(&self) -> Result<(&Schema, ResolvedSchema<'_>), String> {
+        let Schema::Record(all) = &*self.0 else { return Err("the schema is missing".to_owned()) };
+        let root = all.fields.last().ok_or("the schema is missing")?;
+        Ok((&root.schema, ResolvedSchema::new(&self.0).map_err(|error| error.to_string())?))
     }
 }
 
-fn parse_into(text: &str, names: &mut HashMap<String, Type>) -> Result<Type, String> {
-    let json: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    Parser { names }.parse(&json, "", 0)
-}
-
-struct Parser<'a> {
-    names: &'a mut HashMap<String, Type>,
-}
-
-impl Parser<'_> {
-    fn parse(&mut self, json: &Value, namespace: &str, depth: usize) -> Result<Type, String> {
-        if depth > NESTED_MAX {
-            return Err("it is nested too deeply".to_owned());
-        }
-        match json {
-            Value::String(name) => {
-                Ok(simple(name).unwrap_or_else(|| Type::Named(full(name, namespace))))
-            }
-            Value::Array(branches) => {
-                let branches = branches.iter().map(|one| self.parse(one, namespace, depth + 1));
-                Ok(Type::Union(branches.collect::<Result<_, _>>()?))
-            }
-            Value::Object(_) => self.object(json, namespace, depth),
-            other => Err(format!("{other} is no type")),
+/// Copies the attributes of a type or field that affect its encoding, and charges their memory to `budget`.
+///
+/// The library cannot safely parse an untrusted schema: it copies a type for each alias and each enclosing record, and it
+/// expands nested default values in exponential time.
+fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value, String> {
+    if depth > SCHEMA_DEPTH_MAX {
+        return Err(format!("the schema is nested more than {SCHEMA_DEPTH_MAX} JSON levels deep"));
+    }
+    // Each enclosing record adds three levels: the type, its list of fields and the field.
+    let copies = 1 + depth / 3;
+    budget.charge(NODE_BYTES * copies)?;
+    let text = schema.get();
+    if text.starts_with('"') {
+        return Ok(check_name(&parse::<String>(text)?)?.into());
+    }
+    if text.starts_with('[') {
+        let items = parse::<Vec<&RawValue>>(text)?;
+        return items.into_iter().map(|item| reduce(item, depth + 1, budget)).collect();
+    }
+    let object: HashMap<String, &RawValue> = parse(text)?;
+    let string = |key| object.get(key).and_then(|value| parse::<String>(value.get()).ok());
+    let number = |key| object.get(key).and_then(|value| parse::<usize>(value.get()).ok());
+    // These keys are always present, because the library copies an earlier type if one is missing.
+    let mut reduced = json!({ "fields": null, "symbols": null, "size": number("size") });
+    for key in ["type", "name", "namespace", "fields", "symbols", "items", "values"] {
+        if let Some(value) = object.get(key).filter(|value| value.get() != "null") {
+            reduced[key] = reduce(value, depth + 1, budget)?;
         }
     }
-
-    fn object(&mut self, json: &Value, namespace: &str, depth: usize) -> Result<Type, String> {
-        let text = |key: &str| json.get(key).and_then(Value::as_str);
-        let size =
-            || json.get("size").and_then(Value::as_u64).and_then(|n| usize::try_from(n).ok());
-        let part = |key: &str| json.get(key).ok_or_else(|| format!("a type without {key}"));
-        let scale =
-            || json.get("scale").and_then(Value::as_u64).and_then(|n| u32::try_from(n).ok());
-        let is_decimal = text("logicalType") == Some("decimal");
-        let kind = match part("type")? {
-            Value::String(kind) => kind.as_str(),
-            nested => return self.parse(nested, namespace, depth + 1),
-        };
-        let named = match kind {
-            "array" => {
-                let items = self.parse(part("items")?, namespace, depth + 1)?;
-                return Ok(Type::Array(Box::new(items)));
-            }
-            "map" => {
-                let values = self.parse(part("values")?, namespace, depth + 1)?;
-                return Ok(Type::Map(Box::new(values)));
-            }
-            "bytes" if is_decimal => {
-                return Ok(Type::Decimal { scale: scale().unwrap_or(0), size: None });
-            }
-            "record" | "error" | "enum" | "fixed" => text("name").ok_or("a type without a name")?,
-            other => {
-                return Ok(simple(other).unwrap_or_else(|| Type::Named(full(other, namespace))));
-            }
-        };
-        let namespace = text("namespace").unwrap_or(namespace);
-        let name = full(named, namespace);
-        let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace).to_owned();
-        let defined = match kind {
-            "enum" => {
-                let symbols = part("symbols")?.as_array().into_iter().flatten();
-                let symbols = symbols.filter_map(|one| one.as_str().map(str::to_owned));
-                Type::Enum(symbols.collect())
-            }
-            "fixed" => {
-                let size = size().ok_or("a fixed type without a size")?;
-                let decimal = || Type::Decimal { scale: scale().unwrap_or(0), size: Some(size) };
-                if is_decimal { decimal() } else { Type::Fixed(size) }
-            }
-            _ => {
-                let mut fields = Vec::new();
-                for field in part("fields")?.as_array().into_iter().flatten() {
-                    let name = field.get("name").and_then(Value::as_str);
-                    let kind = field.get("type").ok_or("a field without a type")?;
-                    let kind = self.parse(kind, &namespace, depth + 1)?;
-                    let name = name.ok_or("a field without a name")?.to_owned();
-                    let default = field.get("default").map(|one| self.default(&kind, one));
-                    fields.push(Field { name, kind, default });
-                }
-                Type::Record(fields)
-            }
-        };
-        self.names.insert(name.clone(), defined);
-        Ok(Type::Named(name))
+    if reduced["type"] == "error" && object.contains_key("fields") {
+        reduced["type"] = "record".into();
     }
+    if let Some(default) = object.get("default") {
+        budget.charge(default.get().len() * copies)?;
+        reduced[DEFAULT_ATTRIBUTE] = default.get().into();
+    }
+    let (size, scale) = (number("size").unwrap_or(0), number("scale").unwrap_or(0));
+    if size > LENGTH_MAX {
+        return Err(format!("a fixed type has {size} bytes, but the limit is {LENGTH_MAX}"));
+    }
+    if string("logicalType").as_deref() == Some("decimal")
+        && (reduced["type"] == "bytes" || reduced["type"] == "fixed")
+        && size.max(scale) <= DECIMAL_MAX
+    {
+        reduced["logicalType"] = "decimal".into();
+        (reduced["scale"], reduced["precision"]) = (scale.into(), DECIMAL_MAX.into());
+    }
+    Ok(reduced)
+}
 
-    /// Schemas say bytes by the characters that have their numbers.
-    fn default(&self, kind: &Type, said: &Value) -> Value {
-        let kind = match kind {
-            Type::Named(name) => self.names.get(name).unwrap_or(kind),
-            other => other,
-        };
-        let is_bytes = matches!(kind, Type::Bytes | Type::Fixed(_) | Type::Decimal { .. });
-        let bytes = said.as_str().filter(|_| is_bytes).and_then(|text| {
-            text.chars().map(|one| u8::try_from(one).ok()).collect::<Option<Vec<u8>>>()
-        });
-        match bytes {
-            Some(bytes) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
-            None => said.clone(),
-        }
+fn parse<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| format!("invalid Avro schema: {error}"))
+}
+
+/// Applies the settings that the library keeps per process.
+fn configure_library() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        util::max_allocation_bytes(LENGTH_MAX);
+        // A union and its branch count as two levels.
+        util::max_decode_recursion_depth(2 * DEPTH_MAX);
+        // These calls fail only if a validator is already set, and no other code sets one.
+        let _ = validator::set_schema_name_validator(Box::new(AnyName));
+        let _ = validator::set_schema_namespace_validator(Box::new(AnyName));
+        let _ = validator::set_record_field_name_validator(Box::new(AnyName));
+    });
+}
+
+/// Accepts names that violate the Avro specification but occur in registries, such as namespaces with hyphens.
+struct AnyName;
+
+impl validator::SchemaNameValidator for AnyName {
+    fn validate(&self, name: &str) -> AvroResult<usize> {
+        Ok(name.rfind('.').map_or(0, |dot| dot + 1))
     }
 }
 
-fn simple(name: &str) -> Option<Type> {
-    Some(match name {
-        "null" => Type::Null,
-        "boolean" => Type::Boolean,
-        "int" => Type::Int,
-        "long" => Type::Long,
-        "float" => Type::Float,
-        "double" => Type::Double,
-        "bytes" => Type::Bytes,
-        "string" => Type::String,
-        _ => return None,
-    })
+impl validator::SchemaNamespaceValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
 }
 
-/// A name with its namespace.
-fn full(name: &str, namespace: &str) -> String {
-    if name.contains('.') || namespace.is_empty() {
-        name.to_owned()
-    } else {
-        format!("{namespace}.{name}")
+impl validator::RecordFieldNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
     }
 }

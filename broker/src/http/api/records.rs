@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -19,6 +18,8 @@ use super::{ApiError, number};
 use crate::admin::look::{self, Part, Record, Wanted, Way};
 use crate::admin::offsets::{self, At};
 use crate::admin::topics;
+use crate::client::cluster::Cluster;
+use crate::http::record_memory::RecordMemory;
 use crate::http::schemas::{Read, Schemas};
 use crate::http::visitor::Visitor;
 
@@ -27,6 +28,9 @@ const PART_BYTES: usize = 1024;
 
 /// What has a schema and is larger is shown as it is.
 const SCHEMA_BYTES: usize = 256 << 10;
+
+/// The longest search text in bytes. The time of a search grows with the product of this and the searched bytes.
+const SEARCH_BYTES_MAX: usize = 1024;
 
 const RECORDS_MAX: usize = 500;
 const RECORDS_DEFAULT: usize = 50;
@@ -68,6 +72,9 @@ struct Shown {
     key: Option<Text>,
     value: Option<Text>,
     headers: Vec<(String, Option<Text>)>,
+    /// Explains what a limit has left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 /// Bytes as text or, where they are none, in base64; of large ones the beginning.
@@ -91,10 +98,26 @@ struct Text {
 pub(super) async fn page(
     visitor: Visitor,
     State(schemas): State<Arc<Schemas>>,
+    State(memory): State<Arc<RecordMemory>>,
     Path(topic): Path<String>,
     Query(question): Query<Question>,
-) -> Result<Json<Answer>, ApiError> {
-    let cluster = &visitor.cluster;
+) -> Result<impl IntoResponse, ApiError> {
+    if question.search.len() > SEARCH_BYTES_MAX {
+        return Err(ApiError::bad(format!("the search text exceeds {SEARCH_BYTES_MAX} bytes")));
+    }
+    let _permit = memory.admit().await;
+    let page = read_page(&visitor.cluster, &schemas, topic, question).await?;
+    let json = serde_json::to_vec(&page)
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], memory.charge(visitor.user, json.into())?))
+}
+
+async fn read_page(
+    cluster: &Cluster,
+    schemas: &Schemas,
+    topic: String,
+    question: Question,
+) -> Result<Answer, ApiError> {
     let way = match &question {
         Question { on: Some(places), .. } => Way::On(read_places(places)?),
         Question { back: Some(places), .. } => Way::Back(read_places(places)?),
@@ -142,13 +165,13 @@ pub(super) async fn page(
     };
     let page = look::page(cluster, &topic, &way, &wanted).await?;
     let parts = page.records.iter().flat_map(|one| [&one.key, &one.value]);
-    let mut read =
-        schemas.read(parts.map(|part| whole_of(part.as_ref())).collect()).await.into_iter();
+    let parts = parts.map(|part| whole_of(part.as_ref())).collect();
+    let mut read = schemas.read(parts, PART_BYTES).await.into_iter();
     let mut text = |part: Option<Part>| {
         let read = read.next().unwrap_or(Read::Plain);
         part.map(|part| Text::read(part, read))
     };
-    Ok(Json(Answer {
+    Ok(Answer {
         records: page.records.into_iter().map(|one| Shown::new(one, &mut text)).collect(),
         before: write_places(&page.before),
         after: write_places(&page.after),
@@ -156,7 +179,7 @@ pub(super) async fn page(
         skipped: page.skipped,
         unserved: page.unserved,
         last: page.is_last,
-    }))
+    })
 }
 
 /// Nothing of what is not there as a whole.
@@ -170,12 +193,17 @@ fn whole_of(part: Option<&Part>) -> Bytes {
 pub(super) async fn part(
     visitor: Visitor,
     State(schemas): State<Arc<Schemas>>,
+    State(memory): State<Arc<RecordMemory>>,
     Path((topic, partition, offset, part)): Path<(String, i32, i64, String)>,
 ) -> Result<impl IntoResponse, ApiError> {
     let place = TopicPartition::new(&*topic, partition);
+    let _permit = memory.admit().await;
     let record = look::whole(&visitor.cluster, &place, offset).await?;
     let missing = || ApiError::missing(format!("{place} has no record at offset {offset}"));
     let record = record.ok_or_else(missing)?;
+    if let (None, None, Some(note)) = (&record.key, &record.value, &record.note) {
+        return Err(ApiError::bad(note));
+    }
     let (name, is_json) = part.strip_suffix(".json").map_or((&*part, false), |name| (name, true));
     let found = match name {
         "key" => record.key,
@@ -184,8 +212,8 @@ pub(super) async fn part(
     };
     let mut bytes = found.map(|part| part.beginning).unwrap_or_default();
     if is_json {
-        bytes = match schemas.read(vec![bytes]).await.pop() {
-            Some(Read::Json(json)) => json.into(),
+        bytes = match schemas.read(vec![bytes], usize::MAX).await.pop() {
+            Some(Read::Json(json)) => json.beginning,
             Some(Read::Unreadable(why)) => return Err(ApiError::bad(why)),
             Some(Read::Plain) | None => return Err(ApiError::missing("it has no schema")),
         };
@@ -195,7 +223,7 @@ pub(super) async fn part(
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_DISPOSITION, name),
     ];
-    Ok((headers, bytes))
+    Ok((headers, memory.charge(visitor.user, bytes)?))
 }
 
 fn read_places(text: &str) -> Result<BTreeMap<i32, i64>, ApiError> {
@@ -227,6 +255,7 @@ impl Shown {
                 .into_iter()
                 .map(|(name, value)| (name, value.map(Text::from)))
                 .collect(),
+            note: record.note,
         }
     }
 }
@@ -237,10 +266,7 @@ impl Text {
         match read {
             Read::Plain => text,
             Read::Unreadable(why) => Self { unreadable: Some(why), ..text },
-            Read::Json(json) => {
-                let whole = Part { size: json.len(), beginning: json.into() };
-                Self { decoded: Some(Box::new(Self::from(whole))), ..text }
-            }
+            Read::Json(json) => Self { decoded: Some(Box::new(Self::from(json))), ..text },
         }
     }
 }

@@ -70,11 +70,12 @@ async function whole(path, record) {
 function details(topic, record, again) {
   const path = `topics/${encodeURIComponent(topic)}/records/${record.partition}/${record.offset}`;
   return h("tr", { class: "whole" }, h("td", { colspan: 5 },
+    record.note ? h("p", { class: "wrong" }, record.note) : null,
     record.headers.map(([name, value]) => part(`Header ${name}`, value)),
     part("Key", record.key, `${path}/key`),
     part("Value", record.value, `${path}/value`),
     // What a list has cut off of a header cannot be had again.
-    again && !record.headers.some(([, value]) => value?.cut) ? h("button", { onclick: async () => again(await whole(path, record)) }, "Write one like this…") : null));
+    again && !record.note && !record.headers.some(([, value]) => value?.cut) ? h("button", { onclick: async () => again(await whole(path, record)) }, "Write one like this…") : null));
 }
 
 function row(topic, record, again) {
@@ -83,7 +84,7 @@ function row(topic, record, again) {
     h("td", { class: "number" }, record.partition),
     h("td", { class: "number" }, record.offset),
     h("td", { class: "mono" }, line(record.key)),
-    h("td", { class: "mono" }, line(record.value)));
+    h("td", { class: "mono" }, record.note && record.value === null ? h("span", { class: "wrong" }, record.note) : line(record.value)));
   const open = () => {
     const next = element.nextElementSibling;
     if (next?.classList.contains("whole")) next.remove();

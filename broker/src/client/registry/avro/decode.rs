@@ -1,264 +1,163 @@
-//! Avro's binary encoding. The bytes come from anybody: nothing that they announce is believed.
+//! Renders an Avro value as JSON while the library decodes it.
+//!
+//! No tree of values is built, and every value adds to the output. The output limit therefore bounds both memory and time,
+//! even for an array of values that take no encoded bytes.
 
-use protocol_codec::json::JsonWriter;
+use std::cell::Cell;
+use std::fmt;
 
-use super::{AvroSchema, Field, Type};
-use crate::client::registry::number::write_float;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::NamesRef;
+use apache_avro::{BigDecimal, Decimal, Schema};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,
+    VariantAccess as _, Visitor,
+};
+use serde_json::json;
 
-/// Values in one record, nested ones too. An array of nothing takes no bytes, however long it says it is.
-const VALUES_MAX: usize = 10_000_000;
+use super::{AvroSchema, DECIMAL_MAX};
+use crate::client::registry::output::Output;
 
-/// Records within records.
-const NESTED_MAX: usize = 128;
+thread_local! {
+    /// Passes arguments to [`Rendered::deserialize`], because the library does not accept a `DeserializeSeed`.
+    static ARGUMENTS: Cell<Option<(AvroSchema, Output)>> = const { Cell::new(None) };
+}
 
 impl AvroSchema {
-    /// What was written by this schema, as JSON.
-    ///
-    /// # Errors
-    /// It was not, and how that shows.
+    /// Renders one encoded value, which must take all of `bytes`, as at most `bytes_max` bytes of JSON.
     pub(in crate::client::registry) fn to_json(
         &self,
-        bytes: &[u8],
-    ) -> Result<String, &'static str> {
-        let mut decoder =
-            Decoder { schema: self, bytes, values_left: VALUES_MAX, out: JsonWriter::new() };
-        decoder.value(&self.root, 0)?;
-        if decoder.bytes.is_empty() { Ok(decoder.out.finish()) } else { Err("bytes are left over") }
+        mut bytes: &[u8],
+        bytes_max: usize,
+    ) -> Result<String, String> {
+        let (root, resolved) = self.resolve()?;
+        let reader = GenericDatumReader::builder(root).resolved_writer_schemata(resolved).build();
+        ARGUMENTS.set(Some((self.clone(), Output::new(bytes.len(), bytes_max))));
+        let rendered = reader.and_then(|reader| reader.read_deser::<Rendered>(&mut bytes));
+        let Rendered(output) = rendered.map_err(|error| error.to_string())?;
+        match bytes.len() {
+            0 => output.finish(),
+            count => Err(format!("{count} bytes remain after the value")),
+        }
     }
 }
 
-struct Decoder<'a> {
-    schema: &'a AvroSchema,
-    bytes: &'a [u8],
-    values_left: usize,
-    out: JsonWriter,
-}
+struct Rendered(Output);
 
-impl<'a> Decoder<'a> {
-    #[allow(clippy::too_many_lines, reason = "one arm for each of Avro's types")]
-    fn value(&mut self, kind: &'a Type, depth: usize) -> Result<(), &'static str> {
-        self.values_left = self.values_left.checked_sub(1).ok_or("too many values")?;
-        if depth > NESTED_MAX {
-            return Err("it is nested too deeply");
-        }
-        match kind {
-            Type::Null => self.out.null(),
-            Type::Boolean => {
-                let [byte] = self.array()?;
-                self.out.bool(byte != 0);
-            }
-            Type::Int | Type::Long => {
-                let number = self.long()?;
-                self.out.int(number);
-            }
-            Type::Float => {
-                let number = f32::from_le_bytes(self.array()?);
-                write_float(&mut self.out, number.into());
-            }
-            Type::Double => {
-                let number = f64::from_le_bytes(self.array()?);
-                write_float(&mut self.out, number);
-            }
-            Type::Bytes => {
-                let bytes = self.sized()?;
-                self.bytes(bytes);
-            }
-            Type::String => {
-                let text = std::str::from_utf8(self.sized()?).map_err(|_| "a string is no text")?;
-                self.out.string(text);
-            }
-            Type::Fixed(size) => {
-                let bytes = self.take(*size)?;
-                self.bytes(bytes);
-            }
-            Type::Decimal { scale, size } => {
-                let bytes = match size {
-                    Some(size) => self.take(*size)?,
-                    None => self.sized()?,
-                };
-                match decimal(bytes, *scale) {
-                    Some(number) => self.out.string(&number),
-                    None => self.bytes(bytes),
-                }
-            }
-            Type::Enum(symbols) => {
-                let symbol = usize::try_from(self.long()?).ok().and_then(|at| symbols.get(at));
-                self.out.string(symbol.ok_or("an enum without this symbol")?);
-            }
-            Type::Union(branches) => {
-                let branch = usize::try_from(self.long()?).ok().and_then(|at| branches.get(at));
-                self.value(branch.ok_or("a union without this branch")?, depth + 1)?;
-            }
-            Type::Array(items) => {
-                self.out.begin_array();
-                self.blocks(|this| this.value(items, depth + 1))?;
-                self.out.end_array();
-            }
-            Type::Map(values) => {
-                self.out.begin_object();
-                self.blocks(|this| {
-                    let key = std::str::from_utf8(this.sized()?).map_err(|_| "a key is no text")?;
-                    this.out.key(key);
-                    this.value(values, depth + 1)
-                })?;
-                self.out.end_object();
-            }
-            Type::Record(fields) => {
-                self.out.begin_object();
-                for Field { name, kind, .. } in fields {
-                    self.out.key(name);
-                    self.value(kind, depth + 1)?;
-                }
-                self.out.end_object();
-            }
-            Type::Named(name) => {
-                let kind =
-                    self.schema.names.get(name).ok_or("a type that the schema does not define")?;
-                self.value(kind, depth + 1)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Blocks of items, up to an empty one.
-    fn blocks(
-        &mut self,
-        mut item: impl FnMut(&mut Self) -> Result<(), &'static str>,
-    ) -> Result<(), &'static str> {
-        loop {
-            let count = self.long()?;
-            if count == 0 {
-                return Ok(());
-            }
-            if count < 0 {
-                // The block says its size too, for those who want to skip it.
-                self.long()?;
-            }
-            for _ in 0..count.unsigned_abs() {
-                item(self)?;
-            }
-        }
-    }
-
-    fn bytes(&mut self, bytes: &[u8]) {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => self.out.string(text),
-            Err(_) => {
-                self.out.begin_object();
-                self.out.key("base64");
-                self.out.base64(bytes);
-                self.out.end_object();
-            }
-        }
-    }
-
-    fn long(&mut self) -> Result<i64, &'static str> {
-        let mut number = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let [byte] = self.array()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed());
-            }
-        }
-        Err("a number does not end")
-    }
-
-    fn sized(&mut self) -> Result<&'a [u8], &'static str> {
-        let size = usize::try_from(self.long()?).map_err(|_| "a negative length")?;
-        self.take(size)
-    }
-
-    fn take(&mut self, size: usize) -> Result<&'a [u8], &'static str> {
-        let (taken, rest) = self.bytes.split_at_checked(size).ok_or("it ends too early")?;
-        self.bytes = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        let (taken, rest) = self.bytes.split_first_chunk().ok_or("it ends too early")?;
-        self.bytes = rest;
-        Ok(*taken)
+impl<'de> Deserialize<'de> for Rendered {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (avro, mut out) =
+            ARGUMENTS.take().ok_or_else(|| D::Error::custom("the schema is missing"))?;
+        let (schema, resolved) = avro.resolve().map_err(D::Error::custom)?;
+        Renderer { schema, names: resolved.get_names(), out: &mut out }
+            .deserialize(deserializer)?;
+        Ok(Self(out))
     }
 }
 
-/// A number of up to 16 bytes, big-endian, with so many digits behind the point.
-fn decimal(bytes: &[u8], scale: u32) -> Option<String> {
-    const SCALE_MAX: u32 = 38;
-    let fill = if bytes.first()? & 0x80 == 0 { 0 } else { 0xff };
-    let mut all = [fill; 16];
-    let start = all.len().checked_sub(bytes.len())?;
-    all.get_mut(start..)?.copy_from_slice(bytes);
-    let number = i128::from_be_bytes(all);
-    if scale == 0 {
-        return Some(number.to_string());
-    }
-    if scale > SCALE_MAX {
-        return None;
-    }
-    let unit = 10_u128.pow(scale);
-    let (whole, part) = (number.unsigned_abs() / unit, number.unsigned_abs() % unit);
-    let sign = if number < 0 { "-" } else { "" };
-    Some(format!("{sign}{whole}.{part:0>width$}", width = scale as usize))
+/// Renders one value. It follows the schema because serde does not report the scale of a decimal.
+struct Renderer<'a> {
+    schema: &'a Schema,
+    names: &'a NamesRef<'a>,
+    out: &'a mut Output,
 }
 
-#[cfg(test)]
-pub(super) mod tests {
-    use super::*;
+impl Renderer<'_> {
+    /// Returns the renderer for an item, a field or a union branch.
+    fn child<'b, E: Error>(&'b mut self, schema: Option<&'b Schema>) -> Result<Renderer<'b>, E> {
+        let schema = schema.ok_or_else(|| E::custom("the value does not match the schema"))?;
+        Ok(Renderer { schema, names: self.names, out: self.out })
+    }
+}
 
-    pub(in super::super) const SCHEMA: &str = r#"{"type":"record","name":"Letter","namespace":"castle","fields":[
-        {"name":"to","type":"string"},
-        {"name":"pages","type":["null","long"]},
-        {"name":"seal","type":{"type":"enum","name":"Seal","symbols":["RED","BLACK"]}},
-        {"name":"copies","type":{"type":"array","items":"Seal"}},
-        {"name":"fees","type":{"type":"map","values":{"type":"bytes","logicalType":"decimal","scale":2,"precision":9}}},
-        {"name":"answer","type":["null","Letter"],"default":null},
-        {"name":"mark","type":{"type":"fixed","name":"Mark","size":2}},
-        {"name":"weight","type":"double"}
-    ]}"#;
+impl<'de> DeserializeSeed<'de> for Renderer<'_> {
+    type Value = ();
 
-    /// `to` "K", 3 pages, sealed black, with copies and a fee; no answer.
-    pub(in super::super) fn letter(answer: &[u8]) -> Vec<u8> {
-        let parts: [&[u8]; 8] = [
-            &[2, b'K'],
-            &[2, 6],
-            &[2],
-            &[3, 4, 0, 2, 0],
-            &[2, 2, b'x', 4, 0xff, 0x38, 0],
-            answer,
-            &[0xff, 0],
-            &1.5_f64.to_le_bytes(),
-        ];
-        parts.concat()
+    fn deserialize<D: Deserializer<'de>>(mut self, deserializer: D) -> Result<(), D::Error> {
+        if let Schema::Ref { name } = self.schema {
+            self.schema = self.names.get(name).copied().unwrap_or(self.schema);
+        }
+        if let Schema::Union(_) = self.schema {
+            return deserializer.deserialize_enum("", &[], self);
+        }
+        self.out.separate().map_err(D::Error::custom)?;
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Renderer<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an Avro value")
     }
 
-    #[test]
-    fn everything_becomes_plain_json() {
-        let schema = AvroSchema::parse(SCHEMA, &[]).unwrap();
-        let json = |answer: &str| {
-            format!(
-                r#"{{"to":"K","pages":3,"seal":"BLACK","copies":["RED","BLACK"],"fees":{{"x":"-2.00"}},"answer":{answer},"mark":{{"base64":"/wA="}},"weight":1.5}}"#
-            )
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        self.out.raw("null").map_err(E::custom)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
+        self.out.value(&value).map_err(E::custom)
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
+        self.out.value(&value).map_err(E::custom)
+    }
+
+    fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
+        self.out.float(value).map_err(E::custom)
+    }
+
+    fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
+        self.out.value(value).map_err(E::custom)
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<(), E> {
+        let written = match (self.schema, std::str::from_utf8(bytes)) {
+            (Schema::Decimal(decimal), _) if (1..=DECIMAL_MAX).contains(&bytes.len()) => {
+                let digits = Decimal::new(bytes).map_err(E::custom)?.into();
+                self.out.value(&BigDecimal::new(digits, decimal.scale as i64).to_plain_string())
+            }
+            (Schema::Bytes | Schema::Fixed(_), Ok(text)) => self.out.value(text),
+            _ => self.out.value(&json!({ "base64": BASE64_STANDARD.encode(bytes) })),
         };
-        let plain = letter(&[0]);
-        assert_eq!(schema.to_json(&plain).unwrap(), json("null"));
-        let answered = letter(&[&[2][..], &plain].concat());
-        assert_eq!(schema.to_json(&answered).unwrap(), json(&json("null")));
+        written.map_err(E::custom)
     }
 
-    #[test]
-    fn bytes_that_are_something_else_are_an_error() {
-        let schema = AvroSchema::parse(SCHEMA, &[]).unwrap();
-        let whole = letter(&[0]);
-        for len in 0..whole.len() {
-            assert!(schema.to_json(&whole[..len]).is_err(), "{len}");
+    fn visit_enum<A: EnumAccess<'de>>(mut self, access: A) -> Result<(), A::Error> {
+        if let Schema::Union(union) = self.schema {
+            let (index, branch) = access.variant::<serde_json::Number>()?;
+            let schema = index.as_u64().and_then(|index| union.variants().get(index as usize));
+            return branch.newtype_variant_seed(self.child::<A::Error>(schema)?);
         }
-        assert!(schema.to_json(&[&whole[..], &[0]].concat()).is_err());
-        let nothing = AvroSchema::parse(r#"{"type":"array","items":"null"}"#, &[]).unwrap();
-        let endless = [&[0xfe; 8][..], &[1, 0]].concat();
-        assert_eq!(nothing.to_json(&endless), Err("too many values"));
-        assert!(AvroSchema::parse(r#"{"type":"record","name":"x"}"#, &[]).is_err());
-        let of_other = AvroSchema::parse(r#""castle.Letter""#, &[SCHEMA.to_owned()]).unwrap();
-        assert!(of_other.to_json(&whole).is_ok());
+        let (symbol, _) = access.variant::<serde_json::Value>()?;
+        self.out.value(&symbol).map_err(A::Error::custom)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
+        let schema =
+            if let Schema::Array(array) = self.schema { Some(&*array.items) } else { None };
+        self.out.raw("[").map_err(A::Error::custom)?;
+        while items.next_element_seed(self.child::<A::Error>(schema)?)?.is_some() {}
+        self.out.raw("]").map_err(A::Error::custom)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
+        self.out.raw("{").map_err(A::Error::custom)?;
+        let mut index = 0;
+        // The library provides field names only through `deserialize_any`, which `String` does not call.
+        while let Some(serde_json::Value::String(key)) = entries.next_key()? {
+            let schema = match self.schema {
+                Schema::Record(record) => record.fields.get(index).map(|field| &field.schema),
+                Schema::Map(map) => Some(&*map.types),
+                _ => None,
+            };
+            self.out.key(&key).map_err(A::Error::custom)?;
+            entries.next_value_seed(self.child::<A::Error>(schema)?)?;
+            index += 1;
+        }
+        self.out.raw("}").map_err(A::Error::custom)
     }
 }

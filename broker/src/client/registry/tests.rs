@@ -1,0 +1,196 @@
+//! Tests of the conversions and their limits. `tests/tests/it/decoding.rs` compares them with Confluent's serializers.
+
+use prost_reflect::prost::Message as _;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, MessageOptions,
+};
+use serde_json::json;
+
+use super::*;
+
+const LIMIT: usize = 32 << 20;
+
+fn avro(schema: &Value) -> Result<AvroSchema, String> {
+    AvroSchema::parse(&[schema.to_string()], &mut Budget::new(SCHEMA_BYTES_MAX))
+}
+
+fn record(name: &str, fields: Value) -> Value {
+    let mut record = json!({ "type": "record", "name": name });
+    record["fields"] = fields;
+    record
+}
+
+#[track_caller]
+fn assert_fails<T>(result: Result<T, String>, expected: &str) {
+    let error = result.err().expect("an error");
+    assert!(error.contains(expected), "{error}");
+}
+
+#[test]
+fn avro_rejects_truncated_and_trailing_bytes() {
+    let fields = json!([{"name": "a", "type": "string"}, {"name": "b", "type": {"type": "array", "items": "int"}}]);
+    let schema = avro(&record("R", fields)).unwrap();
+    // The array is a block with a negative count, which is followed by the size of the block.
+    let bytes = [2, b'K', 3, 4, 0, 2, 0];
+    assert_eq!(schema.to_json(&bytes, LIMIT).unwrap(), r#"{"a":"K","b":[0,1]}"#);
+    for length in 0..bytes.len() {
+        assert!(schema.to_json(&bytes[..length], LIMIT).is_err(), "{length}");
+    }
+    assert_fails(schema.to_json(&[&bytes[..], &[0]].concat(), LIMIT), "1 bytes remain");
+    assert!(avro(&json!({"type": "record", "name": "x"})).is_err());
+}
+
+#[test]
+fn avro_encoding_applies_defaults_and_selects_union_branches() {
+    let fields = json!([
+        {"name": "a", "type": ["null", "string", "double", "long"], "default": null},
+        {"name": "b", "type": {"type": "array", "items": "int"}, "default": [7]},
+        {"name": "c", "type": "bytes", "default": "\u{ff}"},
+    ]);
+    let schema = avro(&record("R", fields)).unwrap();
+    let encode = |json| schema.to_bytes(&json, Budget::new(LIMIT));
+    let defaults = [2, 14, 0, 2, 0xff];
+    assert_eq!(encode(json!({})).unwrap(), [&[0][..], &defaults].concat());
+    assert_eq!(encode(json!({"a": 3})).unwrap(), [&[6, 6][..], &defaults].concat());
+    let three = [&[4][..], &3.0_f64.to_le_bytes(), &defaults].concat();
+    assert_eq!(encode(json!({"a": {"double": 3}})).unwrap(), three);
+    assert_eq!(encode(json!({"a": 3.0})).unwrap(), three);
+    assert_fails(encode(json!({"b": ["x"]})), "b: [0]: expected int, found \"x\"");
+    assert_fails(encode(json!({"d": 1})), "the schema has no field d");
+    assert_fails(encode(json!([])), "expected R, found []");
+    assert_fails(encode(json!({"a": true})), "a: expected long, found true");
+}
+
+#[test]
+fn avro_decimals_are_encoded_without_rounding() {
+    let encode = |schema: Value, json| avro(&schema).unwrap().to_bytes(&json, Budget::new(LIMIT));
+    let bytes = || json!({"type": "bytes", "logicalType": "decimal", "scale": 2});
+    let fixed =
+        || json!({"type": "fixed", "name": "F", "size": 2, "logicalType": "decimal", "scale": 2});
+    assert_eq!(encode(bytes(), json!(1.28)).unwrap(), [4, 0, 0x80]);
+    assert_eq!(encode(bytes(), json!("-1.28")).unwrap(), [2, 0x80]);
+    assert_eq!(encode(bytes(), json!(0)).unwrap(), [2, 0]);
+    assert_eq!(encode(fixed(), json!("-0.01")).unwrap(), [0xff, 0xff]);
+    for wrong in ["1.001", "x", "1.-1", "9999", "1e999999999"] {
+        assert!(encode(fixed(), json!(wrong)).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn avro_values_are_limited_in_size_and_depth() {
+    let endless = [&[0xfe; 8][..], &[1, 0]].concat();
+    for items in [json!("null"), record("Empty", json!([]))] {
+        let schema = avro(&json!({"type": "array", "items": items})).unwrap();
+        assert_fails(schema.to_json(&endless, LIMIT), "expands to more than 68096 bytes");
+    }
+    let list = avro(&record("L", json!([{"name": "next", "type": ["null", "L"]}]))).unwrap();
+    assert!(list.to_json(&[&[2; 60][..], &[0]].concat(), LIMIT).is_ok());
+    assert_fails(list.to_json(&vec![2; 100_000], LIMIT), "recursion");
+    let infinite = avro(&record("I", json!([{"name": "i", "type": "I", "default": {}}]))).unwrap();
+    assert_fails(infinite.to_json(&[], LIMIT), "recursion");
+    assert_fails(infinite.to_bytes(&json!({}), Budget::new(LIMIT)), "nested too deeply");
+}
+
+#[test]
+fn avro_schemas_are_limited_in_size_and_depth() {
+    // The default value of each type contains the previous type twice, so the last one has 2^40 parts.
+    let mut types = vec![record("T0", json!([]))];
+    for level in 1..=40 {
+        let field = |name| json!({"name": name, "type": format!("T{}", level - 1), "default": {}});
+        types.push(record(&format!("T{level}"), json!([field("a"), field("b")])));
+    }
+    let schema = avro(&types.into()).unwrap();
+    assert_fails(schema.to_json(&[80], LIMIT), "expands to more than");
+    let nested = |depth| {
+        format!("{}\"int\"{}", r#"{"type":"array","items":"#.repeat(depth), "}".repeat(depth))
+    };
+    let parse = |text| AvroSchema::parse(&[text], &mut Budget::new(SCHEMA_BYTES_MAX));
+    assert!(parse(nested(126)).is_ok());
+    assert_fails(parse(nested(5_000)), "nested more than");
+    assert_fails(avro(&json!(vec!["int"; 200_000])), "more than the limit");
+    assert_fails(avro(&record(&"n".repeat(513), json!([]))), "a name has 513 bytes");
+}
+
+/// Parses a file with the message type `M`, whose field 1 is a repeated `M`.
+fn protobuf(change: impl FnOnce(&mut FileDescriptorProto)) -> Result<ProtobufSchema, String> {
+    // Some registries return neither the kind of a field's type nor its full name.
+    let field = FieldDescriptorProto {
+        name: Some("sub_items".into()),
+        number: Some(1),
+        label: Some(Label::Repeated.into()),
+        type_name: Some("M".into()),
+        ..Default::default()
+    };
+    let message =
+        DescriptorProto { name: Some("M".into()), field: vec![field], ..Default::default() };
+    let mut file = FileDescriptorProto { message_type: vec![message], ..Default::default() };
+    change(&mut file);
+    ProtobufSchema::parse(
+        &[BASE64_STANDARD.encode(file.encode_to_vec())],
+        &mut Budget::new(SCHEMA_BYTES_MAX),
+    )
+}
+
+#[test]
+fn protobuf_rejects_values_that_do_not_match() {
+    let schema = protobuf(|file| file.syntax = Some("editions".into())).unwrap();
+    for json in [r#"{"sub_items":[{}]}"#, r#"{"subItems":[{}]}"#] {
+        assert_eq!(schema.to_bytes(json, None).unwrap(), [0, 10, 0]);
+    }
+    assert_fails(schema.to_bytes(r#"{"other":1}"#, None), "other");
+    assert_fails(schema.to_bytes("{} x", None), "trailing");
+    assert_fails(schema.to_bytes("{}", Some("google.protobuf.Empty")), "has no message");
+    for wrong in [&[][..], &[2, 4], &[0, 7], &[0, 10, 9], &[0xff; 20]] {
+        assert!(schema.to_json(wrong, LIMIT).is_err(), "{wrong:?}");
+    }
+}
+
+#[test]
+fn protobuf_values_are_limited_in_size_and_depth() {
+    let schema = protobuf(|_| {}).unwrap();
+    let nested = |depth| {
+        let wrap = |inner: Vec<u8>, _| {
+            let mut outer = Vec::new();
+            prost_reflect::prost::encoding::bytes::encode(1, &inner, &mut outer);
+            outer
+        };
+        [vec![0], (0..depth).fold(Vec::new(), wrap)].concat()
+    };
+    assert!(schema.to_json(&nested(DEPTH_MAX), LIMIT).is_ok());
+    assert_fails(schema.to_json(&nested(5_000), LIMIT), "nested more than");
+    let wide = [vec![0], [10, 0].repeat(100_000)].concat();
+    assert_fails(schema.to_json(&wide, LIMIT), "more than the limit");
+}
+
+#[test]
+fn protobuf_rejects_schemas_that_the_library_cannot_handle() {
+    assert_fails(protobuf(|file| file.package = Some("a.".repeat(100_000))), "a name has");
+    assert_fails(
+        protobuf(|file| file.message_type.resize(100_000, DescriptorProto::default())),
+        "more than the limit",
+    );
+    let map_entry = |file: &mut FileDescriptorProto| {
+        file.message_type[0].options =
+            Some(MessageOptions { map_entry: Some(true), ..Default::default() });
+        file.message_type[0].field[0].set_type(Type::Message);
+    };
+    assert_fails(protobuf(map_entry), "not a valid map entry");
+    assert_fails(
+        protobuf(|file| file.message_type[0].name = Some("google.protobuf.Any".into())),
+        "reserved",
+    );
+    assert_fails(protobuf(|file| file.package = Some("google.protobuf".into())), "not supported");
+}
+
+#[test]
+fn the_cache_is_limited_in_bytes() {
+    let mut registry = Registry::new("http://localhost", LIMIT);
+    registry.server.agent = Err("unreachable".to_owned());
+    let entries_max = CACHE_BYTES_MAX / ENTRY_BYTES;
+    for id in 0..2 * entries_max as u32 {
+        let decoded = registry.decode(&[&[MAGIC][..], &id.to_be_bytes()].concat());
+        assert!(matches!(decoded, Decoded::Unreadable { is_first: true, .. }));
+        assert!(registry.cache.len() <= entries_max);
+    }
+}
