@@ -8,11 +8,13 @@
 //! - [`loading`]: which partitions are loaded when; [`load`]: how
 //! - [`follow`]: what the metadata's changes mean here
 //! - [`timer`]: timers as data; [`partition`]: which partition keeps an id
+//! - [`budget`]: the memory limit for the state of all coordinators
 //! - [`log`]: what the shards need of the partition's log
 //!
 //! Invariants: no reply leaves before the records that it rests on are committed. Only replaying a
 //! record changes what a restart would find. No task for an id; one timer.
 
+pub mod budget;
 mod follow;
 mod load;
 mod loading;

@@ -12,12 +12,14 @@
 //! - [`pattern`]: which topics a subscription by pattern means; [`order`]: asking both
 //! - [`describe`]: what administrators see and delete; [`described`]: what descriptions have in common
 //! - [`api`]: what the handlers call; [`follow`]: what the metadata's changes mean here
+//! - [`size`]: the memory of a group; [`charges`]: which principal pays for it
 //! - [`view`]: what metrics see of the groups
 //!
 //! Around the machine is what every coordinator has: [`crate::coordinator`].
 
 mod api;
 pub mod assignor;
+mod charges;
 pub(crate) mod classic;
 mod consumer;
 mod context;
@@ -34,6 +36,7 @@ pub mod pattern;
 pub mod record;
 mod settings;
 pub mod share;
+mod size;
 pub mod streams;
 mod subscription;
 #[cfg(test)]
@@ -50,6 +53,7 @@ pub use self::settings::streams::StreamsConfig;
 use self::share::ShareMembersConfig;
 use crate::config::BrokerConfig;
 use crate::coordinator::CoordinatorRuntime;
+use crate::coordinator::budget::StateBudget;
 use crate::metrics::groups::GroupMetrics;
 
 /// Name of the internal topic.
@@ -86,6 +90,8 @@ pub struct GroupConfig {
     pub share: ShareMembersConfig,
     /// No setting: where all machines of this coordinator count what they do.
     pub metrics: Arc<GroupMetrics>,
+    /// The memory limit that all coordinators share. The constructors set no limit.
+    pub budget: Arc<StateBudget>,
 }
 
 /// What is configured for groups of the newer consumer protocol: `group.consumer.*`.
@@ -176,6 +182,7 @@ impl GroupConfig {
             streams: groups.streams.clone(),
             share: broker.share.members.clone(),
             metrics: Arc::default(),
+            budget: Arc::default(),
         }
     }
 }
@@ -197,6 +204,7 @@ impl Default for GroupConfig {
             streams: StreamsConfig::default(),
             share: ShareMembersConfig::default(),
             metrics: Arc::default(),
+            budget: Arc::default(),
         }
     }
 }

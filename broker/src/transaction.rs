@@ -20,9 +20,12 @@ pub mod markers;
 mod tests;
 pub mod verification;
 
+use std::sync::Arc;
+
 pub use self::machine::{event, state, view};
 use crate::config::BrokerConfig;
 use crate::coordinator::CoordinatorRuntime;
+use crate::coordinator::budget::StateBudget;
 
 /// Name of the internal topic.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -31,7 +34,7 @@ pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 pub type TransactionCoordinator = CoordinatorRuntime<machine::Machine>;
 
 /// The settings of the coordinator.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`
     pub timeout_ms_max: i32,
@@ -51,6 +54,8 @@ pub struct TransactionConfig {
     pub record_bytes_max: usize,
     /// The last epoch that a producer is given before it gets another id; few in tests.
     pub epoch_last: i16,
+    /// The memory limit that all coordinators share. [`TransactionConfig::new`] sets no limit.
+    pub budget: Arc<StateBudget>,
 }
 
 impl TransactionConfig {
@@ -65,6 +70,7 @@ impl TransactionConfig {
             topic_partitions: config.state_log_num_partitions,
             record_bytes_max: usize::try_from(broker.log.max_message_bytes).unwrap_or(0),
             epoch_last: state::EPOCH_LAST,
+            budget: Arc::default(),
         }
     }
 }

@@ -18,6 +18,8 @@ pub struct CoordinatorsConfig {
     /// `share.coordinator.write.timeout.ms`
     pub share_write_timeout: Duration,
     pub add_partitions: AddPartitionsRetry,
+    /// `barnabas.state.max.bytes`. `None` means a quarter of the available memory.
+    pub state_max_bytes: Option<u64>,
 }
 
 /// The settings of one internal topic.
@@ -62,6 +64,7 @@ impl CoordinatorsConfig {
                 "share.coordinator.load.buffer.size",
             ),
             share_write_timeout: read.millis("share.coordinator.write.timeout.ms"),
+            state_max_bytes: u64::try_from(read.number("barnabas.state.max.bytes")).ok(),
             add_partitions: AddPartitionsRetry {
                 backoff: read.explicit_millis("add.partitions.to.txn.retry.backoff.ms"),
                 timeout: read.explicit_millis("add.partitions.to.txn.retry.backoff.max.ms"),

@@ -15,6 +15,7 @@ use protocol_codec::wire::{DecodeError, EncodeError};
 use storage::EndTransaction;
 
 use super::Limits;
+use super::budget::Owner;
 
 /// The moment of an event, on both clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,6 +130,11 @@ pub trait StateMachine: Sized + Send + 'static {
     fn on_loaded(&mut self, now: Now) -> OutcomeOf<Self>;
 
     fn handle(&mut self, now: Now, event: Self::Event) -> OutcomeOf<Self>;
+
+    /// Like [`StateMachine::handle`], but charges new state to `requester`. See [`super::budget`].
+    fn handle_for(&mut self, now: Now, _requester: Owner, event: Self::Event) -> OutcomeOf<Self> {
+        self.handle(now, event)
+    }
 
     /// When [`StateMachine::on_time`] wants to be called next, on the clock that never jumps.
     fn next_deadline(&self) -> Option<i64>;

@@ -13,11 +13,13 @@ use controller::MetadataImage;
 use protocol_codec::ErrorCode;
 use tokio::sync::oneshot;
 
+use super::budget::Owner;
 use super::log::CoordinatorLog;
 use super::machine::{Now, StateMachine, Token};
 use super::partition_for;
 use super::shard::{Access, NEVER, Reply, Shard, ShardNumber};
 use super::shared::{Shared, Slot};
+use crate::security::Principal;
 
 /// Waits for a shard's answer, for as long as it takes: for others, for our disk. In Kafka
 /// `offsets.commit.timeout.ms` ends every such wait; an answer that is given up although its record stays
@@ -53,11 +55,13 @@ pub struct Ordered<O> {
 /// The coordinator of one internal topic, as far as this broker leads its partitions.
 pub struct CoordinatorRuntime<M: StateMachine> {
     shared: Arc<Shared<M>>,
+    /// See [`CoordinatorRuntime::on_behalf_of`].
+    requester: Owner,
 }
 
 impl<M: StateMachine> Clone for CoordinatorRuntime<M> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
+        Self { shared: Arc::clone(&self.shared), requester: self.requester.clone() }
     }
 }
 
@@ -70,7 +74,12 @@ impl<M: StateMachine> fmt::Debug for CoordinatorRuntime<M> {
 impl<M: StateMachine> CoordinatorRuntime<M> {
     /// A coordinator that leads nothing yet.
     pub fn new(config: M::Config, log: Arc<dyn CoordinatorLog>, clock: CoordinatorClock) -> Self {
-        Self { shared: Arc::new(Shared::new(config, log, clock)) }
+        Self { shared: Arc::new(Shared::new(config, log, clock)), requester: None }
+    }
+
+    /// Returns a handle to the same coordinator that charges the state of its requests to `principal`.
+    pub fn on_behalf_of(&self, principal: &Principal) -> Self {
+        Self { shared: Arc::clone(&self.shared), requester: Some(principal.clone()) }
     }
 
     pub fn config(&self) -> &M::Config {
@@ -200,7 +209,8 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         partition: i32,
         event: impl FnOnce(Token) -> M::Event,
     ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
-        self.shared.shard(partition)?.submit(self.shared.now(), Access::Write, event)
+        let shard = self.shared.shard(partition)?;
+        shard.submit(self.shared.now(), Access::Write, self.requester.clone(), event)
     }
 
     /// Runs timers and loads until [`CoordinatorRuntime::stop`]. To be spawned once.
@@ -248,7 +258,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         event: impl FnOnce(Token) -> M::Event,
     ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
         let shard = self.shared.shard(self.partition_for(id))?;
-        shard.submit(self.shared.now(), Access::Read, event)
+        shard.submit(self.shared.now(), Access::Read, None, event)
     }
 
     /// Hands an event that writes nothing to every shard; an error if one is still loading.
@@ -262,6 +272,6 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
         let now = self.shared.now();
         let shards = self.shared.active_shards();
-        shards.iter().map(|shard| shard.submit(now, Access::Read, &event)).collect()
+        shards.iter().map(|shard| shard.submit(now, Access::Read, None, &event)).collect()
     }
 }

@@ -23,6 +23,7 @@ use tokio::sync::oneshot;
 use tracing::{debug, error};
 
 use self::inner::Inner;
+use super::budget::Owner;
 use super::log::{AppendDone, AppendError, CoordinatorLog, Write};
 use super::machine::{Now, OutcomeOf, StateMachine, Token};
 use crate::callback::surely_called;
@@ -133,6 +134,7 @@ impl<M: StateMachine> Shard<M> {
         self: &Arc<Self>,
         now: Now,
         access: Access,
+        requester: Owner,
         event: impl FnOnce(Token) -> M::Event,
     ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
         let has_enough_in_sync = self.log.has_enough_in_sync(self.at.partition);
@@ -144,7 +146,9 @@ impl<M: StateMachine> Shard<M> {
         let token = Token(inner.next_token);
         inner.next_token += 1;
         inner.waiters.insert(token, sender);
-        self.run_locked(inner, now, Some(token), |machine| machine.handle(now, event(token)));
+        self.run_locked(inner, now, Some(token), |machine| {
+            machine.handle_for(now, requester, event(token))
+        });
         if !has_enough_in_sync {
             // Who would have to wait for what is in flight. A heartbeat was heard all the same.
             self.inner.lock().refuse(Some(token), ErrorCode::CoordinatorNotAvailable);

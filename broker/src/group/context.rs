@@ -10,6 +10,7 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::{heartbeat, join_group, sync_group};
 
 use super::GroupConfig;
+use super::charges::Charges;
 use super::classic::group::ClassicGroup;
 use super::classic::member::Member;
 use super::event::{Answer, Now, Outcome, Token};
@@ -28,6 +29,7 @@ pub(crate) struct Context<'a> {
     /// Topics, brokers and settings, as the machine knows them.
     pub(super) image: &'a Arc<MetadataImage>,
     pub(super) timers: &'a mut Timers,
+    pub(super) charges: &'a mut Charges,
     pub(super) out: &'a mut Outcome,
 }
 

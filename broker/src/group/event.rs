@@ -5,7 +5,7 @@
 //! answered exactly once, by the event that brought it or by a later one: a JoinGroup waits for
 //! the others to join, a SyncGroup for the leader's assignment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology::TopicInfo;
 use protocol_codec::messages::{
@@ -87,8 +87,8 @@ pub enum Event {
     },
     /// A share group has no state any more in these topics.
     ForgetShares(Token, StrBytes, Vec<Uuid>, Deletion),
-    /// An operator is about to let a share group begin somewhere else.
-    RaiseShareEpoch(Token, StrBytes),
+    /// An operator is about to let a share group begin somewhere else in these partitions.
+    RaiseShareEpoch(Token, StrBytes, BTreeSet<(Uuid, i32)>),
     /// An operator has let a share group begin in these partitions.
     BeginShares(Token, StrBytes, Vec<Begun>),
     /// An order has been done; `None` if it could not be.

@@ -129,6 +129,17 @@ impl Group {
         }
     }
 
+    /// Returns whether the group has members that wait for a new assignment.
+    pub(crate) fn is_rebalancing(&self) -> bool {
+        let lacks_assignment = match self {
+            Group::Classic(group) => !group.is_in(GroupState::Stable),
+            Group::Consumer(group) => group.epochs.lacks_assignment(),
+            Group::Streams(group) => group.epochs.lacks_assignment(),
+            Group::Share(group) => group.epochs.lacks_assignment(),
+        };
+        lacks_assignment && self.member_count() > 0
+    }
+
     /// Nobody is in it and nobody is expected.
     pub(crate) fn is_idle(&self) -> bool {
         match self {

@@ -11,11 +11,13 @@ macro_rules! context {
             config: &$machine.config,
             image: &$machine.image,
             timers: &mut $machine.timers,
+            charges: &mut $machine.charges,
             out: &mut *$out,
         }
     };
 }
 
+mod charging;
 mod committing;
 mod consumers;
 mod members;
@@ -35,6 +37,7 @@ use storage::Verifications;
 
 use super::GroupConfig;
 use super::OFFSETS_TOPIC;
+use super::charges::{Change, Charges};
 use super::classic::group::ClassicGroup;
 use super::classic::{rebalance, session};
 use super::consumer::group::ConsumerGroup;
@@ -49,6 +52,7 @@ use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
 use super::timer::{TimerKey, Timers};
 use super::view::GroupView;
+use crate::coordinator::budget::Owner;
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::{Limits, StateMachine};
 
@@ -64,6 +68,7 @@ pub struct Machine {
     /// Transactions that are about to begin here.
     verifications: Verifications,
     timers: Timers,
+    charges: Charges,
 }
 
 impl StateMachine for Machine {
@@ -82,6 +87,7 @@ impl StateMachine for Machine {
 
     fn new(config: Arc<GroupConfig>) -> Self {
         Self {
+            charges: Charges::new(Arc::clone(&config.budget)),
             config,
             image: Arc::default(),
             groups: BTreeMap::new(),
@@ -122,7 +128,10 @@ impl StateMachine for Machine {
 
     fn replay_end(&mut self, producer_id: i64, committed: bool) {
         for group_id in self.offsets.end_transaction(producer_id, committed) {
-            self.group_entry(&group_id);
+            self.charges.mark(&group_id, Change::Offsets);
+            if committed {
+                self.group_entry(&group_id);
+            }
         }
     }
 
@@ -160,11 +169,43 @@ impl StateMachine for Machine {
                 rebalance::prepare(&mut ctx, group, reason);
             }
         }
-        self.finish(now, out, 0)
+        let out = self.finish(now, out, 0);
+        self.mark_all_groups();
+        self.update_charges(out)
     }
 
-    #[allow(clippy::too_many_lines, reason = "one arm for each event")]
     fn handle(&mut self, now: Now, event: Event) -> Outcome {
+        self.handle_for(now, None, event)
+    }
+
+    fn handle_for(&mut self, now: Now, requester: Owner, event: Event) -> Outcome {
+        self.charges.requester = requester;
+        self.mark_event(&event);
+        let out = self.dispatch(now, event);
+        self.update_charges(out)
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.timers.next_deadline()
+    }
+
+    fn on_time(&mut self, now: Now) -> Outcome {
+        let mut out = Outcome::default();
+        while let Some(timer) = self.timers.pop_due(now.ms) {
+            let before = out.records.len();
+            let is_replayed = timer.is_replayed_when_written(&self.groups);
+            self.mark_timer(&timer);
+            self.on_timer(now, &mut out, timer);
+            let replayed = if is_replayed { out.records.len() } else { before };
+            out = self.finish(now, out, replayed);
+        }
+        self.update_charges(out)
+    }
+}
+
+impl Machine {
+    #[allow(clippy::too_many_lines, reason = "one arm for each event")]
+    fn dispatch(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
         let is_replayed = event.is_replayed_when_written(&self.groups);
         match event {
@@ -222,8 +263,8 @@ impl StateMachine for Machine {
                 let states = self.forget_shares(now, &mut out, &group_id, &topics, deletion);
                 out.reply(token, Answer::ShareStates(states));
             }
-            Event::RaiseShareEpoch(token, group_id) => {
-                let states = self.raise_share_epoch(now, &mut out, &group_id);
+            Event::RaiseShareEpoch(token, group_id, partitions) => {
+                let states = self.raise_share_epoch(now, &mut out, &group_id, &partitions);
                 out.reply(token, Answer::ShareStates(states));
             }
             Event::BeginShares(token, group_id, places) => {
@@ -242,24 +283,6 @@ impl StateMachine for Machine {
         self.finish(now, out, replayed)
     }
 
-    fn next_deadline(&self) -> Option<i64> {
-        self.timers.next_deadline()
-    }
-
-    fn on_time(&mut self, now: Now) -> Outcome {
-        let mut out = Outcome::default();
-        while let Some(timer) = self.timers.pop_due(now.ms) {
-            let before = out.records.len();
-            let is_replayed = timer.is_replayed_when_written(&self.groups);
-            self.on_timer(now, &mut out, timer);
-            let replayed = if is_replayed { out.records.len() } else { before };
-            out = self.finish(now, out, replayed);
-        }
-        out
-    }
-}
-
-impl Machine {
     pub(super) fn views(&self) -> impl Iterator<Item = GroupView<'_>> {
         self.groups.iter().map(|(id, group)| GroupView::new(group, self.offsets.group(id)))
     }

@@ -19,6 +19,8 @@ use protocol_codec::{StrBytes, Uuid};
 
 pub(crate) use self::commit::error_response;
 use self::pending::{PendingOffsets, Place};
+use super::size;
+use crate::coordinator::budget::Size;
 use crate::coordinator::owned::owned_str;
 
 /// "No offset" in answers.
@@ -72,6 +74,8 @@ pub(crate) type GroupOffsets = BTreeMap<StrBytes, TopicOffsets>;
 pub(crate) struct Offsets {
     by_group: BTreeMap<StrBytes, GroupOffsets>,
     pending: PendingOffsets,
+    /// The size of each group's committed and pending offsets. Measuring it after every commit would take too long.
+    sizes: BTreeMap<StrBytes, Size>,
     /// Commits that have been replayed.
     commits: u64,
 }
@@ -83,6 +87,21 @@ impl Offsets {
 
     pub(crate) fn groups(&self) -> impl Iterator<Item = (&StrBytes, &GroupOffsets)> {
         self.by_group.iter()
+    }
+
+    /// Returns the size of a group's committed and pending offsets.
+    pub(crate) fn size(&self, group_id: &str) -> Size {
+        self.sizes.get(group_id).copied().unwrap_or_default()
+    }
+
+    /// Computes [`size`](Self::size) from the offsets.
+    #[cfg(test)]
+    pub(crate) fn measure(&self, group_id: &str) -> Size {
+        let committed = self.group(group_id).into_iter().flatten().map(|(topic, offsets)| {
+            size::offset_topic(topic)
+                + offsets.values().map(|one| size::offset(&one.metadata)).sum()
+        });
+        committed.chain(self.pending_of(group_id).map(|place| self.pending_size(place))).sum()
     }
 
     /// Where open transactions have offsets of a group.
@@ -132,35 +151,61 @@ impl Offsets {
     ) {
         let offset = self.next(value);
         let place = (owned_str(&key.group), owned_str(&key.topic), key.partition);
-        self.pending.put(producer, place, offset);
+        let size = |offset: &CommittedOffset| {
+            size::pending_offset(&key.group, &key.topic, &offset.metadata)
+        };
+        let added = size(&offset);
+        let replaced = self.pending.put(producer, place, offset);
+        self.resize(&key.group, replaced.as_ref().map_or(Size::ZERO, size), added);
     }
 
     /// Replays a tombstone: what open transactions have there goes too.
     pub(crate) fn delete(&mut self, key: &OffsetCommitKey) {
         let OffsetCommitKey { group, topic, partition } = key;
-        self.pending.remove(&(group.clone(), topic.clone(), *partition));
+        let place = (group.clone(), topic.clone(), *partition);
+        self.resize(group, self.pending_size(&place), Size::ZERO);
+        self.pending.remove(&place);
         let Some(topics) = self.by_group.get_mut(group) else { return };
         let Some(partitions) = topics.get_mut(topic) else { return };
-        partitions.remove(partition);
+        let mut freed =
+            partitions.remove(partition).map_or(Size::ZERO, |one| size::offset(&one.metadata));
         if partitions.is_empty() {
             topics.remove(topic);
+            freed += size::offset_topic(topic);
         }
         if topics.is_empty() {
             self.by_group.remove(group);
         }
+        self.resize(group, freed, Size::ZERO);
     }
 
-    /// Replays the end of a producer's transaction; gives the groups that have new offsets by it.
+    /// Replays the end of a producer's transaction; gives the groups in which it had offsets.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) -> Vec<StrBytes> {
         let mut groups = Vec::new();
-        for (place, offset) in self.pending.end(producer_id) {
+        for ((group_id, topic, partition), offset) in self.pending.end(producer_id) {
+            let freed = size::pending_offset(&group_id, &topic, &offset.metadata);
+            self.resize(&group_id, freed, Size::ZERO);
             if committed {
-                let (group_id, topic, partition) = place;
                 self.put(&group_id, &topic, partition, offset);
-                groups.push(group_id);
             }
+            groups.push(group_id);
         }
         groups
+    }
+
+    fn pending_size(&self, place: &Place) -> Size {
+        let offsets = self.pending.at(place);
+        offsets.map(|offset| size::pending_offset(&place.0, &place.1, &offset.metadata)).sum()
+    }
+
+    fn resize(&mut self, group_id: &StrBytes, freed: Size, added: Size) {
+        if freed == added {
+            return;
+        }
+        match (self.size(group_id) + added).saturating_sub(freed) {
+            Size::ZERO => _ = self.sizes.remove(group_id),
+            size => _ = self.sizes.insert(owned_str(group_id), size),
+        }
     }
 
     fn next(&mut self, record: &OffsetCommitValue) -> CommittedOffset {
@@ -180,18 +225,22 @@ impl Offsets {
             Some(topics) => topics,
             None => self.by_group.entry(owned_str(group_id)).or_default(),
         };
+        let mut added = size::offset(&offset.metadata);
         let partitions = match topics.get_mut(topic) {
             Some(partitions) => partitions,
-            None => topics.entry(owned_str(topic)).or_default(),
-        };
-        match partitions.entry(partition) {
-            Entry::Occupied(known) if known.get().number > offset.number => {}
-            Entry::Occupied(mut known) => {
-                known.insert(offset);
+            None => {
+                added += size::offset_topic(topic);
+                topics.entry(owned_str(topic)).or_default()
             }
+        };
+        let freed = match partitions.entry(partition) {
+            Entry::Occupied(known) if known.get().number > offset.number => return,
+            Entry::Occupied(mut known) => size::offset(&known.insert(offset).metadata),
             Entry::Vacant(place) => {
                 place.insert(offset);
+                Size::ZERO
             }
-        }
+        };
+        self.resize(group_id, freed, added);
     }
 }

@@ -1,11 +1,13 @@
 //! AlterShareGroupOffsets: a share group without members is to begin somewhere else in partitions.
 
+use std::collections::BTreeSet;
+
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestTopic as AskedTopic,
     AlterShareGroupOffsetsResponsePartition as Partition,
     AlterShareGroupOffsetsResponseTopic as Topic, Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::share_offsets::group_message;
 use super::share_partition::check_group_access;
@@ -13,6 +15,7 @@ use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::coordinator::owned::owned_str;
 use crate::error_mapping::default_message;
+use crate::group::GroupCoordinator;
 use crate::group::share::states::{Begun, StatesError};
 use crate::security::{Operation, Resource};
 use crate::share::coordinator::event::Question;
@@ -24,13 +27,18 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         return failed(error.into(), &request.group_id);
     }
     let image = broker.image();
-    let can_change = |topic: &AskedTopic| {
-        let name = Resource::Topic(&topic.topic_name);
-        image.topics.by_name(&topic.topic_name).is_some()
-            && broker.allows(context, Operation::Read, name)
-    };
-    let changes_anything = request.topics.iter().any(can_change);
-    let state_epoch = match state_epoch(broker, &request.group_id, changes_anything).await {
+    let mut changed = BTreeSet::new();
+    for asked in &request.topics {
+        if let Some(topic) = image.topics.by_name(&asked.topic_name)
+            && broker.allows(context, Operation::Read, Resource::Topic(&asked.topic_name))
+        {
+            let indexes = asked.partitions.iter().map(|one| one.partition_index);
+            let existing = indexes.filter(|index| topic.partition(*index).is_some());
+            changed.extend(existing.map(|index| (topic.id, index)));
+        }
+    }
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let state_epoch = match state_epoch(&groups, &request.group_id, changed).await {
         Ok(epoch) => epoch,
         Err(error) => return failed(error, &request.group_id),
     };
@@ -47,7 +55,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
     // Members find it begun there, and do not begin anew.
     if !begun.is_empty()
-        && let Err(error) = broker.groups().begin_shares(&request.group_id, begun).await
+        && let Err(error) = groups.begin_shares(&request.group_id, begun).await
     {
         return failed(error, &request.group_id);
     }
@@ -57,14 +65,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 /// Checks that the group is an empty share group or does not exist, and returns the state epoch for the change. The
 /// group is created and its epoch is raised only if an offset will change.
 async fn state_epoch(
-    broker: &Broker,
+    groups: &GroupCoordinator,
     group: &StrBytes,
-    changes_anything: bool,
+    changed: BTreeSet<(Uuid, i32)>,
 ) -> Result<i32, StatesError> {
-    if changes_anything {
-        return broker.groups().raise_share_epoch(group).await;
+    if !changed.is_empty() {
+        return groups.raise_share_epoch(group, changed).await;
     }
-    match broker.groups().share_states(group, true).await {
+    match groups.share_states(group, true).await {
         Ok(_) | Err(StatesError::NotFound) => Ok(0),
         Err(error) => Err(error),
     }

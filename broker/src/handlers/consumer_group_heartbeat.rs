@@ -23,5 +23,6 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
         request.member_id = random_suffix();
     }
-    broker.groups().consumer_group_heartbeat(client(context), Viewer::new(context), request).await
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    groups.consumer_group_heartbeat(client(context), Viewer::new(context), request).await
 }

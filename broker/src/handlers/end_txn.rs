@@ -39,7 +39,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             version,
             new_producer_id: None,
         };
-        end_transaction(broker, end).await
+        end_transaction(broker, context, end).await
     };
     match ended {
         Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
@@ -52,9 +52,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
 }
 
-async fn end_transaction(broker: &Broker, mut end: End) -> Result<Producer, ErrorCode> {
+async fn end_transaction(
+    broker: &Broker,
+    context: &RequestContext,
+    mut end: End,
+) -> Result<Producer, ErrorCode> {
+    let transactions = broker.transactions().on_behalf_of(context.connection.principal());
     loop {
-        match broker.transactions().end(end.clone()).await? {
+        match transactions.end(end.clone()).await? {
             Begun::As(producer) => return Ok(producer),
             Begun::NeedsProducerId => end.new_producer_id = Some(new_id(broker).await?),
         }

@@ -78,8 +78,9 @@ async fn begin(
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let producer = (producer.id >= 0).then_some(producer);
     let mut init = Init { transactional_id, timeout_ms, producer, new_producer_id: None };
+    let transactions = broker.transactions().on_behalf_of(context.connection.principal());
     loop {
-        match broker.transactions().init(init.clone()).await? {
+        match transactions.init(init.clone()).await? {
             Begun::As(producer) => return Ok(producer),
             Begun::NeedsProducerId => init.new_producer_id = Some(new_id(broker).await?),
         }

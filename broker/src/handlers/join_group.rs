@@ -19,7 +19,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let group_id = owned_str(&request.group_id);
     let client = Client { id: context.client_id(), host: context.connection.client_host() };
     let suffix = random_suffix();
-    let response = broker.groups().join_group(context.api_version, client, suffix, request).await;
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let response = groups.join_group(context.api_version, client, suffix, request).await;
     // A rebalance can take minutes, and the leader's response contains the metadata of all members.
     denial(broker, context, &group_id).unwrap_or(response)
 }

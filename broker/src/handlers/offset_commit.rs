@@ -58,9 +58,10 @@ pub(super) async fn commit(
         return Response { topics: answers.into_vec(), ..Default::default() };
     }
     request.topics = known;
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
     let mut response = match committer {
-        Committer::Consumer(version) => broker.groups().offset_commit(version, request).await,
-        Committer::Producer(committer) => committer.commit(broker, request).await,
+        Committer::Consumer(version) => groups.offset_commit(version, request).await,
+        Committer::Producer(committer) => committer.commit(broker, &groups, request).await,
     };
     for topic in response.topics {
         add(&mut answers, &topic.name, topic.topic_id, topic.partitions);

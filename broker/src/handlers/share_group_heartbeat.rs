@@ -19,5 +19,6 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if let Err(error) = admitted {
         return Response { error_code: error.into(), ..Response::default() };
     }
-    broker.groups().share_group_heartbeat(client(context), request).await
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    groups.share_group_heartbeat(client(context), request).await
 }

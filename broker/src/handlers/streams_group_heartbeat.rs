@@ -36,7 +36,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         return refused(error, None);
     }
     let (client, connection) = (client(context), context.connection.id);
-    let answer = broker.groups().streams_group_heartbeat(client, connection, request).await;
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let answer = groups.streams_group_heartbeat(client, connection, request).await;
     let StreamsAnswer { mut response, missing } = answer;
     if !missing.is_empty() {
         create(broker, context, &missing, &mut response).await;

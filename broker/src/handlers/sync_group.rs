@@ -9,7 +9,8 @@ use crate::security::{Operation, Resource};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let group_id = owned_str(&request.group_id);
-    let response = broker.groups().sync_group(context.api_version, request).await;
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let response = groups.sync_group(context.api_version, request).await;
     // The dispatcher authorized the request before it waited for the leader's assignment.
     let group = Resource::Group(&group_id);
     if !broker.allows(context, Operation::Read, group) {

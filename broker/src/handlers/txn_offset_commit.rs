@@ -19,9 +19,9 @@ use super::offset_commit::{Committer, commit};
 use crate::broker::Broker;
 use crate::context::RequestContext;
 use crate::error_mapping::ToErrorCode;
-use crate::group::OFFSETS_TOPIC;
 use crate::group::event::TxnCommit;
 use crate::group::offsets::error_response;
+use crate::group::{GroupCoordinator, OFFSETS_TOPIC};
 use crate::security::{Operation, Resource};
 use crate::transaction::event::Add;
 use crate::transaction::state::{Partitions, Producer};
@@ -96,6 +96,7 @@ impl InTransaction {
     pub(super) async fn commit(
         self,
         broker: &Broker,
+        groups: &GroupCoordinator,
         request: offset_commit::Request,
     ) -> offset_commit::Response {
         // Kafka accepts an empty group ID only in OffsetCommit.
@@ -114,7 +115,7 @@ impl InTransaction {
                 verification,
                 request: request.clone(),
             };
-            let guard = match broker.groups().txn_offset_commit(commit).await {
+            let guard = match groups.txn_offset_commit(commit).await {
                 Ok(response) => return response,
                 Err(guard) => guard,
             };

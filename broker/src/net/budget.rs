@@ -158,7 +158,7 @@ pub(super) fn units(bytes: usize) -> u32 {
 }
 
 /// What this process may use: the smaller of the machine's memory and its cgroup's limit.
-fn memory_limit() -> u64 {
+pub(crate) fn memory_limit() -> u64 {
     let machine = read_machine_memory().unwrap_or(1 << 30);
     let cgroup = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
         .iter()

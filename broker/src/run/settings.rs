@@ -4,8 +4,9 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use crate::config::{BrokerConfig, Durability};
+use crate::coordinator::budget::StateBudget;
 use crate::net::NetSettings;
-use crate::net::budget::MemoryBudget;
+use crate::net::budget::{MemoryBudget, memory_limit};
 use crate::net::open_connections::ConnectionLimits;
 use crate::net::rlimit;
 use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
@@ -26,6 +27,11 @@ pub(super) fn net(config: &BrokerConfig) -> NetSettings {
 
 pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
     config.network.queued_max_request_bytes.map_or_else(MemoryBudget::of_machine, MemoryBudget::new)
+}
+
+pub(super) fn state_budget(config: &BrokerConfig) -> StateBudget {
+    let bytes = config.coordinators.state_max_bytes.unwrap_or_else(|| memory_limit() / 4);
+    StateBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {

@@ -7,9 +7,11 @@
 //! - [`event`] goes in and comes out, [`record`] is what is written and replayed
 //! - [`state`]: one transactional id; [`known`]: all of them
 //! - [`init`]: a producer begins; [`add`]: what belongs to its transaction; [`end`]: how that ends
+//! - [`charges`]: the memory of an ID, and which principal pays for it
 //! - [`expire`]: ids that nobody uses are forgotten; [`view`]: what administrators see
 
 mod add;
+mod charges;
 pub(super) mod end;
 pub mod event;
 mod expire;
@@ -31,6 +33,7 @@ use self::record::Record;
 use self::state::{Claim, Producer, Transaction, TransactionState};
 use self::view::Census;
 use super::{TRANSACTION_STATE_TOPIC, TransactionConfig};
+use crate::coordinator::budget::Owner;
 use crate::coordinator::machine::MachineRecord as _;
 use crate::coordinator::owned::owned_str;
 use crate::coordinator::timer::Timers;
@@ -88,7 +91,7 @@ impl StateMachine for Machine {
     }
 
     fn new(config: Arc<TransactionConfig>) -> Self {
-        let (transactions, parked) = (Known::default(), BTreeMap::new());
+        let (transactions, parked) = (Known::new(Arc::clone(&config.budget)), BTreeMap::new());
         let (unwritten, timers, census) = Default::default();
         Self { config, transactions, parked, unwritten, timers, census }
     }
@@ -139,6 +142,13 @@ impl StateMachine for Machine {
         let mut out = Outcome::default();
         self.step(now, &mut out, event);
         self.arm_cleanup(now);
+        out
+    }
+
+    fn handle_for(&mut self, now: Now, requester: Owner, event: Event) -> Outcome {
+        self.transactions.charges.requester = requester;
+        let out = self.handle(now, event);
+        self.transactions.charges.requester = None;
         out
     }
 

@@ -154,6 +154,7 @@ fn config() -> Arc<TransactionConfig> {
         topic_partitions: 50,
         record_bytes_max: 1_000_000,
         epoch_last: EPOCH_LAST,
+        budget: Arc::default(),
     })
 }
 

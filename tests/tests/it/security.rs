@@ -19,6 +19,7 @@ mod quotas;
 mod revocation;
 mod sasl;
 mod secrets;
+mod state_limits;
 mod streams_topics;
 mod tls;
 mod tls_algorithms;

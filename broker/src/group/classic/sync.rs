@@ -20,6 +20,7 @@ use crate::coordinator::owned::owned_bytes;
 use crate::group::context::Context;
 use crate::group::event::Token;
 use crate::group::record::Record;
+use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::metrics::groups::GroupEvent;
 
@@ -96,6 +97,11 @@ fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group:
         warn!("the assignment of group {} does not fit into a record", group.id);
         cancel_syncs(ctx, group, ErrorCode::UnknownServerError);
         return prepare_or_complete(ctx, group, "the assignment does not fit into a record");
+    }
+    let bytes = size::classic_assignment(value.members.iter().map(|member| &member.assignment));
+    if ctx.charges.admit_assignment(&group.id, bytes).is_err() {
+        cancel_syncs(ctx, group, ErrorCode::GroupMaxSizeReached);
+        return prepare_or_complete(ctx, group, "the assignment exceeds barnabas.state.max.bytes");
     }
     for assigned in value.members {
         let Some(member) = group.members.get_mut(&assigned.member_id) else { continue };

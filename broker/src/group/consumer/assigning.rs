@@ -22,7 +22,7 @@ use crate::group::modern::progress::Held;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
 use crate::group::order::{self, Question};
-use crate::group::settings;
+use crate::group::{settings, size};
 use crate::metrics::groups::GroupEvent;
 
 /// Who gets what may be another question from now on.
@@ -77,6 +77,12 @@ pub(super) fn matched(
         if group.own.patterns.get(&pattern).is_some_and(|known| *known.topics == topics) {
             continue;
         }
+        let before = group.own.patterns.get(&pattern).map(|known| size::topic_names(&known.topics));
+        let growth = size::topic_names(&topics).saturating_sub(before.unwrap_or_default());
+        if ctx.charges.admit(&group.id, growth).is_err() {
+            group.live.own.over_limit.insert(pattern);
+            continue;
+        }
         let timestamp_ms = ctx.now.wall_ms;
         let matches = Matches { topics: Arc::new(topics), version, timestamp_ms };
         let record = record::pattern(&group.id, &pattern, Some(&matches));
@@ -103,6 +109,7 @@ pub(super) fn forget_patterns(ctx: &mut Context<'_>, group: &mut ConsumerGroup) 
         members.values().any(|member| member.said.matches_by() == Some(pattern))
     };
     group.live.own.viewers.retain(|pattern, _| is_used(pattern));
+    group.live.own.over_limit.retain(is_used);
     let unused: Vec<_> = group.own.patterns.keys().filter(|one| !is_used(one)).cloned().collect();
     for pattern in &unused {
         let record = record::pattern(&group.id, pattern, None);

@@ -183,7 +183,7 @@ pub(crate) fn sync(
     group: &ConsumerGroup,
     request: &sync_group::Request,
 ) -> Result<sync_group::Response, ErrorCode> {
-    let (id, instance_id) = (&request.member_id, &request.group_instance_id);
+    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
     let (member, classic) = find(group, id, instance_id, request.generation_id)?;
     let protocol = classic.protocols.first();
     let is_other_type =
@@ -230,7 +230,8 @@ pub(crate) fn heartbeat(
     group: &ConsumerGroup,
     request: &heartbeat::Request,
 ) -> Result<(), ErrorCode> {
-    let (id, instance_id) = (&request.member_id, &request.group_instance_id);
+    // Timers keep the ID, and a slice would keep the whole request in memory.
+    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
     let (member, classic) = find(group, id, instance_id, request.generation_id)?;
     ctx.set_session(&group.id, id, classic.session_timeout_ms);
     let progress = &member.progress;

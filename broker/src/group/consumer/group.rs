@@ -42,6 +42,8 @@ pub(crate) struct Matches {
 pub(crate) struct Live {
     /// Patterns that are to be matched again, since there are other topics, or which are new.
     pub(super) unmatched: BTreeSet<StrBytes>,
+    /// Patterns whose matches exceeded the memory limit. The next heartbeat has them matched again.
+    pub(super) over_limit: BTreeSet<StrBytes>,
     /// For each pattern a member that has it: what it may not see is not matched.
     pub(super) viewers: BTreeMap<StrBytes, Viewer>,
 }

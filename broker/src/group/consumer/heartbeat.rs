@@ -87,7 +87,8 @@ pub(crate) fn heartbeat(
     write_subscription(ctx, group, &member_id, &speaker, subscription)?;
     if let Some(pattern) = group.members.get(&member_id).and_then(|m| m.said.matches_by()) {
         let pattern = pattern.clone();
-        if !group.own.patterns.contains_key(&pattern) {
+        if group.live.own.over_limit.remove(&pattern) || !group.own.patterns.contains_key(&pattern)
+        {
             group.live.own.unmatched.insert(pattern.clone());
         }
         group.live.own.viewers.insert(pattern, beat.viewer.clone());
@@ -132,6 +133,7 @@ pub(super) fn write_subscription(
     speaker: &Speaker,
     subscription: Subscription,
 ) -> Result<(), Refusal> {
+    ctx.charges.admit(&group.id, speaker.growth(group, member_id, &subscription))?;
     let before = speaker.known(group, member_id).map(|member| member.said.clone());
     let has_changed = before.as_ref() != Some(&subscription);
     let record = has_changed.then(|| Consumer::member_record(&group.id, member_id, &subscription));

@@ -37,10 +37,7 @@ impl Machine {
                 }
             }
         };
-        let response = match admitted {
-            Ok(()) => offsets::commit::commit(&mut ctx, request),
-            Err(error) => offsets::commit::error_response(request, error),
-        };
+        let response = self.write_offsets(now, out, admitted, request);
         out.reply(token, Answer::OffsetCommit(response));
     }
 
@@ -73,13 +70,14 @@ impl Machine {
             };
             admitted
                 .map_err(|error| offsets::commit::in_transaction(error, *version))
+                .and_then(|()| {
+                    let pending = offsets::commit::pending_size(request);
+                    let admitted = self.charges.admit(&request.group_id, pending);
+                    admitted.map_err(|_| ErrorCode::InvalidCommitOffsetSize)
+                })
                 .and_then(|()| self.producers.admit_commit(*producer_id, *producer_epoch))
         };
-        let mut ctx = context!(self, now, &mut out);
-        let response = match admitted {
-            Ok(()) => offsets::commit::commit(&mut ctx, request),
-            Err(error) => offsets::commit::error_response(request, error),
-        };
+        let response = self.write_offsets(now, &mut out, admitted, request);
         out.reply(token, Answer::OffsetCommit(response));
         let (producer_id, producer_epoch) = (*producer_id, *producer_epoch);
         out.entry = Entry::InTransaction { producer_id, producer_epoch };
@@ -91,6 +89,21 @@ impl Machine {
         }
         let replayed = out.records.len();
         self.finish(now, out, replayed)
+    }
+
+    fn write_offsets(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        admitted: Result<(), ErrorCode>,
+        request: &offset_commit::Request,
+    ) -> offset_commit::Response {
+        if let Err(error) = admitted {
+            return offsets::commit::error_response(request, error);
+        }
+        let committed = self.offsets.group(&request.group_id);
+        let is_new_group = committed.is_none() && !self.groups.contains_key(&request.group_id);
+        offsets::commit::commit(&mut context!(self, now, out), is_new_group, committed, request)
     }
 
     pub(super) fn end_transaction(&mut self, out: &mut Outcome, token: Token, end: EndTransaction) {

@@ -19,6 +19,7 @@ use crate::group::modern::epochs::JOINS;
 use crate::group::modern::joining::identify;
 use crate::group::modern::leaving::watch;
 use crate::group::modern::refusal::Refusal;
+use crate::group::size;
 
 impl Machine {
     /// Everything that it writes counts already.
@@ -75,7 +76,10 @@ impl Machine {
             );
             Refusal::new(ErrorCode::GroupIdNotFound, message)
         })?;
-        if let Err(refusal) = identify(&ctx, &upgraded, &beat.sender()) {
+        let growth = size::upgrade_growth(group, &upgraded);
+        let admitted = identify(&ctx, &upgraded, &beat.sender())
+            .and_then(|_| ctx.charges.admit(group_id, growth).map_err(Refusal::from));
+        if let Err(refusal) = admitted {
             out.records.truncate(written);
             return Err(refusal);
         }

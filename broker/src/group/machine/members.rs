@@ -7,18 +7,18 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::Machine;
 use crate::coordinator::StateMachine;
 use crate::coordinator::machine::MachineRecord as _;
-use crate::group::GroupConfig;
 use crate::group::classic::{heartbeat as beat, join, leave, sync};
-use crate::group::consumer;
 use crate::group::event::{Answer, Join, Now, Outcome, Token};
 use crate::group::kind::Group;
 use crate::group::record::{Record, STRING_BYTES_MAX};
+use crate::group::{GroupConfig, consumer, size};
 
 impl Machine {
     pub(super) fn join(&mut self, now: Now, token: Token, join: &Join) -> Outcome {
         let mut out = Outcome::default();
         let request = &join.request;
-        if let Err(error) = check_join(&self.config, now, join) {
+        if let Err(error) = check_join(&self.config, now, join).and_then(|()| self.admit_join(join))
+        {
             let member_id = request.member_id.clone();
             let response =
                 join_group::Response { error_code: error.into(), member_id, ..Default::default() };
@@ -48,6 +48,26 @@ impl Machine {
             None => ctx.reply_join_error(token, &request.member_id, ErrorCode::UnknownMemberId),
         }
         self.finish(now, out, replayed)
+    }
+
+    /// Reserves memory for a member of a classic group, before the request can create that group.
+    fn admit_join(&mut self, join: &Join) -> Result<(), ErrorCode> {
+        let request = &join.request;
+        let group = match self.groups.get(&request.group_id) {
+            Some(Group::Classic(group)) => Some(group),
+            // A consumer group admits its own members, and the other types reject the request.
+            Some(group) if !group.is_idle() => return Ok(()),
+            Some(_) | None => None,
+        };
+        let lacks_protocol = request.protocol_type.is_empty() || request.protocols.is_empty();
+        if group.is_none() && request.member_id.is_empty() && lacks_protocol {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        let mut growth = size::join_growth(group, join);
+        if request.member_id.is_empty() && !self.groups.contains_key(&request.group_id) {
+            growth += size::empty_group(&request.group_id);
+        }
+        self.charges.admit(&request.group_id, growth).map_err(|_| ErrorCode::GroupMaxSizeReached)
     }
 
     pub(super) fn sync(
@@ -114,7 +134,7 @@ impl Machine {
     }
 }
 
-/// A group that is only there: the first JoinGroup of a new member makes it, whatever becomes of the
+/// A group that is only there: the first valid JoinGroup of a new member makes it, whatever becomes of the
 /// member. As in Kafka it is on disk from then on, until there is nothing in it at a clean-up.
 fn new_group(group_id: &StrBytes, now: Now) -> Record {
     let value = GroupMetadataValue {

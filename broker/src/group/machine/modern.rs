@@ -19,7 +19,7 @@ use crate::group::modern::refusal::Refusal;
 use crate::group::order::Solution;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
-use crate::group::{consumer, share, streams};
+use crate::group::{consumer, share, size, streams};
 
 impl Machine {
     /// Has `take` take a heartbeat for its group, which is made if the member joins and there is none yet. Everything
@@ -52,6 +52,9 @@ impl Machine {
             }
             None if !joins => return not_found(format!("Group {group_id} not found.")),
             None => {}
+        }
+        if !self.groups.contains_key(group_id) {
+            ctx.charges.admit(group_id, size::empty_group(group_id))?;
         }
         let mut group = ModernGroup::new(group_id);
         take(&mut ctx, &mut group)?;

@@ -1,6 +1,6 @@
 //! Share groups: heartbeats, and what administrators do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
@@ -16,6 +16,7 @@ use crate::group::share::assigning::{raise_epoch, refuse};
 use crate::group::share::group::{ShareGroup, States};
 use crate::group::share::heartbeat::{Beat, heartbeat, leave};
 use crate::group::share::states::{self, Begun, Deletion, StatesError};
+use crate::group::size;
 
 impl Machine {
     /// Everything that it writes counts already.
@@ -99,12 +100,26 @@ impl Machine {
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
+        partitions: &BTreeSet<(Uuid, i32)>,
     ) -> Result<(i32, States), StatesError> {
+        let growth = match self.groups.get(group_id) {
+            Some(Group::Share(group)) => {
+                let states = &group.own.states;
+                let added = partitions.iter().filter(|(id, index)| !states.contains(*id, *index));
+                size::share_partitions(group_id, added.count())
+            }
+            Some(_) => return Err(StatesError::NotShareGroup),
+            None => {
+                size::empty_group(group_id) + size::share_partitions(group_id, partitions.len())
+            }
+        };
+        self.charges.admit(group_id, growth).map_err(|_| ErrorCode::PolicyViolation)?;
         let mut ctx = context!(self, now, out);
         let group = entry(&mut self.groups, group_id)?;
         if !group.members.is_empty() {
             return Err(ErrorCode::NonEmptyGroup.into());
         }
+        states::prepare(&mut ctx, group, partitions);
         raise_epoch(&mut ctx, group);
         ask(&mut ctx, group);
         Ok((group.epochs.group, group.own.states.clone()))

@@ -16,10 +16,14 @@ use crate::group::context::Context;
 use crate::group::order::{Order, Solution};
 use crate::group::record::Record;
 use crate::group::settings::assignment_interval_ms;
+use crate::group::size;
 use crate::group::timer::TimerKey;
 
 /// How much larger the record of what a member has can be than that of what it is to get.
 const PROGRESS_TO_TARGET_MAX: usize = 4;
+
+/// The backoff before an assignment that exceeded the memory limit is computed again without a heartbeat.
+const ASSIGNMENT_RETRY_MS: i32 = 5_000;
 
 /// Has somebody work on the assignment, if it is outdated and nobody does.
 pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
@@ -71,7 +75,13 @@ pub(crate) fn solved<P: Protocol>(
     }
     group.live.asked = None;
     let is_done = match P::solved(ctx, group, solution) {
-        Solved::Assignment(assignment) => take(ctx, group, epoch, &assignment),
+        Solved::Assignment(assignment) => {
+            let bytes = size::target_assignment(assignment.values());
+            if ctx.charges.admit_assignment(&group.id, bytes).is_err() {
+                return postpone(ctx, group);
+            }
+            take(ctx, group, epoch, &assignment)
+        }
         Solved::Before => true,
         Solved::NotNow => {
             return give_up(ctx, group, &ErrorCode::CoordinatorNotAvailable.into());
@@ -92,6 +102,15 @@ pub(crate) fn solved<P: Protocol>(
         } else {
             group.live.waiting.insert(member_id, waiting);
         }
+    }
+}
+
+/// Keeps the previous assignment because the new one exceeds the memory limit. Heartbeats still succeed.
+fn postpone<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
+    group.live.renamed.clear();
+    ctx.set_timer(TimerKey::Assignment { group: group.id.clone() }, ASSIGNMENT_RETRY_MS);
+    for (member_id, waiting) in std::mem::take(&mut group.live.waiting) {
+        answer(ctx, group, &member_id, &waiting);
     }
 }
 

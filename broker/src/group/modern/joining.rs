@@ -8,7 +8,9 @@ use super::group::{Member, ModernGroup};
 use super::progress::{Parts, Progress};
 use super::protocol::Protocol;
 use super::refusal::Refusal;
+use crate::coordinator::budget::Size;
 use crate::group::context::Context;
+use crate::group::size;
 use crate::group::timer::TimerKey;
 
 /// What every heartbeat says of who sends it.
@@ -44,6 +46,18 @@ impl Speaker {
             Speaker::Known(_) => group.members.get(member_id),
             Speaker::Instead(old_id) => group.members.get(old_id),
         }
+    }
+
+    /// Returns by how much the group grows if this member has `metadata` from now on.
+    pub(crate) fn growth<P: Protocol>(
+        &self,
+        group: &ModernGroup<P>,
+        member_id: &StrBytes,
+        metadata: &P::Said,
+    ) -> Size {
+        let known_id = if let Speaker::Instead(old_id) = self { old_id } else { member_id };
+        let before = self.known(group, member_id).map(|member| (known_id, &member.said));
+        size::member_growth(before, (member_id, metadata))
     }
 }
 

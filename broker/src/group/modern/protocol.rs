@@ -17,6 +17,7 @@ use crate::group::context::Context;
 use crate::group::order::{Question, Solution};
 use crate::group::record::Record;
 use crate::group::settings::AssignmentInterval;
+use crate::group::size::{AssignedSize, MemberSize};
 
 /// Who is to get what, by member id.
 pub(crate) type Assignment<K> = BTreeMap<StrBytes, Arc<Parts<K>>>;
@@ -34,9 +35,9 @@ pub(crate) enum Solved<K> {
 /// What the records have of every protocol.
 pub(crate) trait Records {
     /// What is handed out are numbers of one of these: partitions of a topic, tasks of a part of an application.
-    type Place: Debug + Clone + Ord;
+    type Place: Debug + Clone + Ord + AssignedSize;
     /// What a member says of itself; all of it is in its record.
-    type Said: Debug + Clone + PartialEq + Default;
+    type Said: Debug + Clone + PartialEq + Default + MemberSize;
 
     fn member_record(group_id: &StrBytes, member_id: &StrBytes, said: &Self::Said) -> Record;
     /// What a member is to get.

@@ -2,6 +2,8 @@
 
 use protocol_codec::{ErrorCode, StrBytes};
 
+use crate::coordinator::budget::StateLimitExceeded;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -48,6 +50,12 @@ impl Refusal {
 
     pub(crate) fn message(&self) -> Option<StrBytes> {
         (!self.message.is_empty()).then(|| StrBytes::from(self.message.as_str()))
+    }
+}
+
+impl From<StateLimitExceeded> for Refusal {
+    fn from(error: StateLimitExceeded) -> Self {
+        Self::new(ErrorCode::GroupMaxSizeReached, error.to_string())
     }
 }
 

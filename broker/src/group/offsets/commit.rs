@@ -11,7 +11,8 @@ use protocol_codec::messages::offset_commit::{
     OffsetCommitResponseTopic, Request, Response,
 };
 
-use super::NO_EXPIRY;
+use super::{GroupOffsets, NO_EXPIRY, TopicOffsets};
+use crate::coordinator::budget::Size;
 use crate::group::GroupConfig;
 use crate::group::classic::group::ClassicGroup;
 use crate::group::classic::state::GroupState;
@@ -19,6 +20,7 @@ use crate::group::classic::static_members;
 use crate::group::context::Context;
 use crate::group::event::Now;
 use crate::group::record::{Record, STRING_BYTES_MAX};
+use crate::group::size;
 use crate::metrics::groups::GroupEvent;
 
 /// First version whose clients know GROUP_ID_NOT_FOUND.
@@ -98,14 +100,55 @@ pub(crate) fn in_transaction(error: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
+/// Returns by how much a request grows the `committed` offsets of its group.
+fn growth(committed: Option<&GroupOffsets>, request: &Request) -> Size {
+    let topics = request.topics.iter().map(|topic| {
+        let known = committed.and_then(|topics| topics.get(&topic.name));
+        let offsets = topic.partitions.iter().map(|partition| offset_growth(known, partition));
+        known.map_or_else(|| size::offset_topic(&topic.name), |_| Size::ZERO) + offsets.sum()
+    });
+    topics.sum()
+}
+
+fn offset_growth(
+    committed: Option<&TopicOffsets>,
+    partition: &OffsetCommitRequestPartition,
+) -> Size {
+    let before = committed.and_then(|offsets| offsets.get(&partition.partition_index));
+    let before = before.map_or(Size::ZERO, |offset| size::offset(&offset.metadata));
+    size::offset(partition.committed_metadata.as_deref().unwrap_or_default()).saturating_sub(before)
+}
+
+/// Returns the size of a request's offsets while their transaction is open.
+pub(crate) fn pending_size(request: &Request) -> Size {
+    let offsets = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |partition| {
+            let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+            size::pending_offset(&request.group_id, &topic.name, metadata)
+        })
+    });
+    offsets.sum()
+}
+
 /// The answer of an admitted commit; its records go to the outcome.
-pub(crate) fn commit(ctx: &mut Context<'_>, request: &Request) -> Response {
+///
+/// `committed` are the group's offsets. If the request exceeds the memory limit, only the partitions that need more memory
+/// fail.
+pub(crate) fn commit(
+    ctx: &mut Context<'_>,
+    is_new_group: bool,
+    committed: Option<&GroupOffsets>,
+    request: &Request,
+) -> Response {
+    let group = if is_new_group { size::empty_group(&request.group_id) } else { Size::ZERO };
+    let may_grow = ctx.charges.admit(&request.group_id, group + growth(committed, request)).is_ok();
     let expire_timestamp_ms = match request.retention_time_ms {
         NO_EXPIRY => NO_EXPIRY,
         retention_ms => ctx.now.wall_ms.saturating_add(retention_ms),
     };
     let topics = request.topics.iter();
     let topics = topics.map(|topic| {
+        let known = || committed?.get(&topic.name);
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| {
             let value = offset_value(topic, partition, ctx.now, expire_timestamp_ms);
@@ -115,6 +158,8 @@ pub(crate) fn commit(ctx: &mut Context<'_>, request: &Request) -> Response {
                 is_metadata_too_large(ctx.config, partition) || !ctx.takes_offset(&record);
             let error = if is_too_large {
                 ErrorCode::OffsetMetadataTooLarge
+            } else if !may_grow && offset_growth(known(), partition) != Size::ZERO {
+                ErrorCode::InvalidCommitOffsetSize
             } else {
                 ctx.out.records.push(record);
                 ctx.count(GroupEvent::OffsetCommit, 1);

@@ -24,17 +24,17 @@ struct Open {
 }
 
 impl PendingOffsets {
-    /// A producer commits in its transaction. Of its own commits the last one counts.
+    /// A producer commits in its transaction. Of its own commits the last one counts. Returns the one that it replaces.
     pub(super) fn put(
         &mut self,
         (producer_id, producer_epoch): (i64, i16),
         place: Place,
         offset: CommittedOffset,
-    ) {
+    ) -> Option<CommittedOffset> {
         let open = self.by_producer.entry(producer_id).or_default();
         open.producer_epoch = producer_epoch;
         open.places.insert(place.clone());
-        self.by_place.entry(place).or_default().insert(producer_id, offset);
+        self.by_place.entry(place).or_default().insert(producer_id, offset)
     }
 
     /// Nobody's transaction brings back what is deleted here.

@@ -1,5 +1,7 @@
 //! What the handlers call for share groups.
 
+use std::collections::BTreeSet;
+
 use protocol_codec::messages::share_group_describe::DescribedGroup;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
@@ -61,9 +63,13 @@ impl GroupCoordinator {
     }
 
     /// An operator is about to let a share group begin somewhere else. Gives the epoch in which he may.
-    pub async fn raise_share_epoch(&self, group_id: &StrBytes) -> Result<i32, StatesError> {
+    pub async fn raise_share_epoch(
+        &self,
+        group_id: &StrBytes,
+        partitions: BTreeSet<(Uuid, i32)>,
+    ) -> Result<i32, StatesError> {
         let group = owned_str(group_id);
-        let event = |token| Event::RaiseShareEpoch(token, group);
+        let event = |token| Event::RaiseShareEpoch(token, group, partitions);
         let raised = states(parked(self.submit(group_id, event)).await);
         raised.map(|(epoch, _)| epoch)
     }

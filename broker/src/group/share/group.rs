@@ -48,6 +48,12 @@ pub struct States {
 }
 
 impl States {
+    /// Returns whether a partition is initialized or being initialized.
+    pub fn contains(&self, topic_id: Uuid, partition: i32) -> bool {
+        let topics = self.begun.get(&topic_id).into_iter().chain(self.beginning.get(&topic_id));
+        topics.map(|topic| &topic.partitions).any(|partitions| partitions.contains(&partition))
+    }
+
     /// All topics of which share coordinators may know.
     pub fn topics(&self) -> BTreeSet<Uuid> {
         self.begun.keys().chain(self.beginning.keys()).chain(self.ending.keys()).copied().collect()
@@ -60,6 +66,8 @@ pub(crate) struct Live {
     /// The group epoch in which the share coordinator was told last. Where it did not answer, the group goes on without
     /// those partitions.
     pub(super) told: Option<i32>,
+    /// Whether some partitions were left out then because they exceeded the memory limit.
+    pub(super) is_over_limit: bool,
 }
 
 /// What a heartbeat wants to know.

@@ -76,6 +76,7 @@ pub(crate) fn heartbeat(
         if record.batch_size() > ctx.config.record_bytes_max {
             return Err(Refusal::invalid("The subscription does not fit into a record."));
         }
+        ctx.charges.admit(&group.id, speaker.growth(group, &member_id, &said))?;
         let concerns_others = known.is_none_or(|known| known.topics != said.topics);
         if known.is_none() {
             info!("[GroupId {}] Member {member_id} joins the share group", group.id);
@@ -85,8 +86,10 @@ pub(crate) fn heartbeat(
             raise_epoch(ctx, group);
         }
     }
-    if !group.own.states.beginning.is_empty() && !group.epochs.lacks_assignment() {
-        // A share coordinator was away, and may be back.
+    let is_incomplete = group.live.own.is_over_limit
+        || group.own.states.beginning.values().any(|topic| group.is_subscribed_to(&topic.name));
+    if is_incomplete && !group.epochs.lacks_assignment() {
+        // A share coordinator may be back, or memory may be free again.
         raise_epoch(ctx, group);
     }
     let session_timeout_ms = Share::session_timeout_ms(ctx, &group.id);

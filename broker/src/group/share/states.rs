@@ -4,12 +4,15 @@
 //! In a partition that is there when the group begins with its topic, it begins where its settings say; in one that
 //! is added later at its first record, or what was written before a member noticed would be lost.
 
+use std::collections::BTreeSet;
+
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::group::{Named, ShareGroup, States};
 use super::record;
 use crate::group::context::Context;
 use crate::group::modern::topics;
+use crate::group::size;
 use crate::share::coordinator::event::Question;
 use crate::share::state::NO_OFFSET;
 
@@ -64,14 +67,22 @@ impl From<StatesError> for ErrorCode {
 pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Errand> {
     let mut states = group.own.states.clone();
     states.begun.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
-    states.beginning.clear();
+    // The share coordinator may know of these even if no member subscribes to them, so they stay charged to the group.
+    states.beginning.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
     let mut partitions = Vec::new();
+    let mut is_over_limit = false;
     for topic in topics::existing(ctx.image, group.topics()) {
         let begun = states.begun.get(&topic.id).map(|named| &named.partitions);
         let start_offset = if begun.is_some() { 0 } else { NO_OFFSET };
         let is_new = |partition: &i32| begun.is_none_or(|begun| !begun.contains(partition));
         let new: Vec<i32> = (0..topic.partition_count()).filter(is_new).collect();
         if new.is_empty() {
+            states.beginning.remove(&topic.id);
+            continue;
+        }
+        let added = new.iter().filter(|one| !group.own.states.contains(topic.id, **one)).count();
+        if ctx.charges.admit(&group.id, size::share_partitions(&group.id, added)).is_err() {
+            is_over_limit = true;
             continue;
         }
         let state_epoch = group.epochs.group;
@@ -81,6 +92,7 @@ pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Err
         states.ending.remove(&topic.id);
         states.beginning.insert(topic.id, Named { name, partitions: new.into_iter().collect() });
     }
+    group.live.own.is_over_limit = is_over_limit;
     write(ctx, group, states);
     (!partitions.is_empty()).then_some(Errand { partitions })
 }
@@ -110,15 +122,38 @@ pub(super) fn begun(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[(Uu
     write(ctx, group, states);
 }
 
+/// Records partitions before an operator initializes them, so that they are charged and deleted with the group even if
+/// the request is cancelled halfway.
+pub(in crate::group) fn prepare(
+    ctx: &mut Context<'_>,
+    group: &mut ShareGroup,
+    partitions: &BTreeSet<(Uuid, i32)>,
+) {
+    let mut states = group.own.states.clone();
+    for &(topic_id, partition) in partitions {
+        if let Some(topic) = ctx.image.topics.by_id(&topic_id)
+            && !states.contains(topic_id, partition)
+        {
+            let new = || Named { name: StrBytes::from(&*topic.name), partitions: BTreeSet::new() };
+            states.beginning.entry(topic_id).or_insert_with(new).partitions.insert(partition);
+        }
+    }
+    write(ctx, group, states);
+}
+
 /// An operator has let the group begin in these.
 pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[Begun]) {
     let mut states = group.own.states.clone();
     for Begun { topic_id, name, partition } in places {
         states.ending.remove(topic_id);
+        if let Some(beginning) = states.beginning.get_mut(topic_id) {
+            beginning.partitions.remove(partition);
+        }
         let begun = states.begun.entry(*topic_id).or_default();
         begun.name = name.clone();
         begun.partitions.insert(*partition);
     }
+    states.beginning.retain(|_, named| !named.partitions.is_empty());
     write(ctx, group, states);
 }
 

@@ -198,6 +198,27 @@ fn a_topic_begins_as_a_whole() {
     assert_eq!(coordinator.told.iter().map(from).collect::<Vec<_>>(), [Some(-1); 3]);
 }
 
+/// The share coordinator may have initialized the partitions before the client disconnected.
+#[test]
+fn partitions_of_a_cancelled_offset_change_stay_with_the_group() {
+    let mut coordinator = Coordinator::new(2);
+    let other = Uuid::from_bytes([7; 16]);
+    let registration = PartitionRegistration::default();
+    coordinator.change(&[
+        MetadataRecord::Topic { name: "other".into(), topic_id: other },
+        MetadataRecord::Partition { topic_id: other, partition_id: 0, registration },
+    ]);
+    let event = Event::RaiseShareEpoch(Token(0), "g".into(), [(other, 0)].into());
+    let _ = coordinator.machine.handle(coordinator.now(), event);
+    let epoch = coordinator.beat("a", 0).member_epoch;
+    assert_eq!(coordinator.beat("a", epoch).member_epoch, epoch, "the group is stable");
+
+    let event = Event::ShareStates { token: Token(0), group_id: "g".into(), is_change: false };
+    let (_, answer) = coordinator.machine.handle(coordinator.now(), event).replies.remove(0);
+    let Answer::ShareStates(Ok((_, states))) = answer else { panic!("{answer:?}") };
+    assert!(states.contains(other, 0));
+}
+
 #[test]
 fn a_group_goes_on_where_an_operator_lets_it_begin() {
     let mut coordinator = Coordinator::new(2);
@@ -209,7 +230,7 @@ fn a_group_goes_on_where_an_operator_lets_it_begin() {
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(handle(Event::RaiseShareEpoch(Token(0), "g".into())), 2);
+    assert_eq!(handle(Event::RaiseShareEpoch(Token(0), "g".into(), [].into())), 2);
     let begun = vec![Begun { topic_id: Uuid::ONE, name: "t".into(), partition: 0 }];
     let _ = handle(Event::BeginShares(Token(0), "g".into(), begun));
     coordinator.reload();

@@ -26,6 +26,7 @@ use crate::group::modern::joining::{Sender, Speaker, hear, identify, replace};
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::refusal::Refusal;
+use crate::group::size;
 
 /// "Unchanged", of a timeout.
 const UNCHANGED: i32 = -1;
@@ -86,6 +87,12 @@ pub(crate) fn heartbeat(
     let said = updated(before.as_ref(), beat);
     let topology = new_topology(ctx, group, &speaker, &member_id, request)?;
     check_tasks(group, beat.owned.as_ref())?;
+    let mut growth = speaker.growth(group, &member_id, &said);
+    if let Some(topology) = &topology {
+        let current = group.own.topology.as_deref().map(size::topology);
+        growth += size::topology(topology).saturating_sub(current.unwrap_or_default());
+    }
+    ctx.charges.admit(&group.id, growth)?;
     let has_changed = before.as_ref() != Some(&said);
     let member = has_changed.then(|| Streams::member_record(&group.id, &member_id, &said));
     let is_new_topology = topology.is_some();

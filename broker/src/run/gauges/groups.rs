@@ -9,6 +9,7 @@ use std::time::Instant;
 use protocol_codec::{StrBytes, Uuid};
 
 use crate::broker::Broker;
+use crate::coordinator::budget::{PoolUsage, StateBudget};
 use crate::group::view::PROTOCOLS;
 use crate::metrics::groups::{self, GroupGauges};
 use crate::metrics::{Exposition, kafka, shares};
@@ -62,6 +63,18 @@ pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
     groups::coordinated(out, name, active, loading);
     shares::sessions(out, broker.shares().sessions().len());
+    state_budget(&broker.groups().config().budget, out);
+}
+
+fn state_budget(budget: &StateBudget, out: &mut Exposition) {
+    for PoolUsage { pool, used, limit } in budget.usage() {
+        let help = "The estimated memory of the state of this broker's coordinators.";
+        out.gauge("barnabas_state_bytes", help, &[("pool", pool)], used as f64);
+        let help = "The part of barnabas.state.max.bytes that belongs to a pool.";
+        out.gauge("barnabas_state_max_bytes", help, &[("pool", pool)], limit as f64);
+    }
+    let help = "Requests and assignments that were rejected because of barnabas.state.max.bytes.";
+    out.counter("barnabas_state_rejections_total", help, &[], budget.rejections());
 }
 
 fn of_share_groups(broker: &Broker) -> Vec<Progress> {

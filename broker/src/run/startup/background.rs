@@ -50,8 +50,9 @@ pub(super) fn coordinators(
     let log = |topic| Arc::new(ReplicaLog::new(topic, replicas.clone(), config.clone(), clock));
     let now: CoordinatorClock =
         Arc::new(move || Now { ms: clock.monotonic_ms(), wall_ms: clock.wall_ms() });
-    let (groups, transactions) =
-        (GroupConfig::new(&config.load()), TransactionConfig::new(&config.load()));
+    let budget = Arc::new(settings::state_budget(&config.load()));
+    let groups = GroupConfig { budget: Arc::clone(&budget), ..GroupConfig::new(&config.load()) };
+    let transactions = TransactionConfig { budget, ..TransactionConfig::new(&config.load()) };
     let shares = ShareCoordinatorConfig::new(&config.load());
     let shares = ShareCoordinator::new(shares, log(SHARE_STATE_TOPIC), now.clone());
     (

@@ -5,7 +5,7 @@ use protocol_codec::ErrorCode;
 
 use super::event::{Add, Answer, Now, Outcome, Token};
 use super::state::{Partitions, TransactionState};
-use super::{Machine, TimerKey, TooLarge};
+use super::{Machine, TimerKey, TooLarge, charges};
 use crate::coordinator::owned::owned_str;
 
 impl Machine {
@@ -31,6 +31,11 @@ impl Machine {
             next.updated_ms = now.wall_ms;
             for (topic, partitions) in &add.partitions {
                 next.partitions.entry(owned_str(topic)).or_default().extend(partitions);
+            }
+            let size = charges::size(&add.transactional_id, &next);
+            if self.transactions.admit(&add.transactional_id, size).is_err() {
+                // Other transactions release their memory when they end, and all clients retry after this error.
+                return out.reply(token, Answer::Done(ErrorCode::ConcurrentTransactions));
             }
             let at_ms = self.abort_deadline_ms(now, i64::from(next.timeout_ms));
             if let Err(TooLarge) = self.write_if_it_fits(out, &add.transactional_id, next) {

@@ -7,12 +7,15 @@ use protocol_codec::ErrorCode;
 
 use super::event::{Answer, Event, Init, Now, Outcome, Token};
 use super::state::{Claim, Decision, NO_EPOCH, NeedsProducerId, Transaction, TransactionState};
-use super::{Machine, TooLarge};
+use super::{Machine, TooLarge, charges};
 
 impl Machine {
     pub(super) fn init(&mut self, now: Now, out: &mut Outcome, token: Token, init: Init) {
         let id = init.transactional_id.clone();
         let Some(known) = self.transactions.get(&id) else {
+            if self.transactions.admit(&id, charges::idle_size(&id)).is_err() {
+                return out.reply(token, Answer::Producer(Err(ErrorCode::PolicyViolation)));
+            }
             let Some(producer_id) = init.new_producer_id else {
                 return out.reply(token, Answer::NeedsProducerId);
             };

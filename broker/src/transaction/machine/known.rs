@@ -5,60 +5,93 @@
 use std::borrow::{Borrow, Cow};
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 
+use super::charges::{self, Charges, IdOwner};
 use super::record;
 use super::state::{Transaction, TransactionState};
+use crate::coordinator::budget::{Size, StateBudget, StateLimitExceeded};
 
 /// Transactions by id. An id is in one of the two.
 #[derive(Debug, Default)]
 pub(in crate::transaction) struct Known {
     /// Open, or being finished.
-    busy: BTreeMap<StrBytes, Transaction>,
+    busy: BTreeMap<StrBytes, (Transaction, IdOwner)>,
     idle: HashSet<Idle>,
+    pub(super) charges: Charges,
 }
 
 impl Known {
+    pub(super) fn new(budget: Arc<StateBudget>) -> Self {
+        Self { charges: Charges::new(budget), ..Self::default() }
+    }
+
+    /// Checks whether an ID may grow to `size`.
+    ///
+    /// # Errors
+    /// The growth exceeds the memory limit.
+    pub(super) fn admit(&self, id: &str, size: Size) -> Result<(), StateLimitExceeded> {
+        let (owner, before) = self.charge(id);
+        self.charges.check(&owner, size.saturating_sub(before))
+    }
+
+    /// Returns the owner and the size of an ID. The size of an unknown ID is zero.
+    fn charge(&self, id: &str) -> (IdOwner, Size) {
+        match self.busy.get(id) {
+            Some((transaction, owner)) => (owner.clone(), charges::size(id, transaction)),
+            None => match self.idle.get(id.as_bytes()) {
+                Some(idle) => (idle.1.clone(), charges::idle_size(id)),
+                None => (None, Size::ZERO),
+            },
+        }
+    }
+
     pub(in crate::transaction) fn len(&self) -> usize {
         self.busy.len() + self.idle.len()
     }
 
     pub(in crate::transaction) fn get(&self, id: &str) -> Option<Cow<'_, Transaction>> {
-        let busy = self.busy.get(id).map(Cow::Borrowed);
+        let busy = self.busy.get(id).map(|(transaction, _)| Cow::Borrowed(transaction));
         busy.or_else(|| self.idle.get(id.as_bytes())?.transaction().map(Cow::Owned))
     }
 
     pub(in crate::transaction) fn set(&mut self, id: &str, transaction: &Transaction) {
+        let (owner, before) = self.charge(id);
+        let owner = self.charges.resize(owner, before, charges::size(id, transaction));
         let is_idle =
             matches!(transaction.state, TransactionState::Empty | TransactionState::Complete(_));
         if let Some(idle) = is_idle.then(|| Idle::new(id, transaction)).flatten() {
             self.busy.remove(id);
-            self.idle.replace(idle);
+            self.idle.replace(Idle(idle.0, owner));
         } else if let Some(known) = self.busy.get_mut(id) {
-            known.clone_from(transaction);
+            known.0.clone_from(transaction);
+            known.1 = owner;
         } else {
             self.idle.remove(id.as_bytes());
-            self.busy.insert(id.into(), transaction.clone());
+            self.busy.insert(id.into(), (transaction.clone(), owner));
         }
     }
 
     pub(in crate::transaction) fn remove(&mut self, id: &str) {
+        let (owner, before) = self.charge(id);
+        self.charges.resize(owner, before, Size::ZERO);
         self.busy.remove(id);
         self.idle.remove(id.as_bytes());
     }
 
     /// Those that are open or being finished.
     pub(in crate::transaction) fn busy(&self) -> impl Iterator<Item = (&StrBytes, &Transaction)> {
-        self.busy.iter()
+        self.busy.iter().map(|(id, (transaction, _))| (id, transaction))
     }
 
     /// All, in no order.
     pub(in crate::transaction) fn iter(
         &self,
     ) -> impl Iterator<Item = (StrBytes, Cow<'_, Transaction>)> {
-        let busy = self.busy.iter().map(|(id, known)| (id.clone(), Cow::Borrowed(known)));
+        let busy = self.busy().map(|(id, known)| (id.clone(), Cow::Borrowed(known)));
         let idle = self.idle.iter().filter_map(|idle| {
             let id = std::str::from_utf8(idle.id()).ok()?;
             Some((id.into(), Cow::Owned(idle.transaction()?)))
@@ -67,16 +100,16 @@ impl Known {
     }
 }
 
-/// An id in one piece of memory: its length in two bytes, itself, and the value of its record.
+/// An id in one piece of memory: its length in two bytes, itself, and the value of its record. Then its owner.
 #[derive(Debug)]
-struct Idle(Box<[u8]>);
+struct Idle(Box<[u8]>, IdOwner);
 
 impl Idle {
     /// `None`: it does not fit.
     fn new(id: &str, transaction: &Transaction) -> Option<Self> {
         let length = u16::try_from(id.len()).ok()?.to_be_bytes();
         let value = record::encode_value(transaction).ok()?;
-        Some(Self([&length, id.as_bytes(), &value].concat().into()))
+        Some(Self([&length, id.as_bytes(), &value].concat().into(), None))
     }
 
     fn parts(&self) -> (&[u8], &[u8]) {

@@ -71,6 +71,7 @@ mod tests {
             topic_partitions: 1,
             record_bytes_max: 1_000_000,
             epoch_last: EPOCH_LAST,
+            budget: Arc::default(),
         };
         let clock = Arc::new(|| Now { ms: 0, wall_ms: 1_000_000 });
         let coordinator = TransactionCoordinator::new(config, Arc::clone(log) as _, clock);

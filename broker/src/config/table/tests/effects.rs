@@ -100,6 +100,8 @@ const SHOWN: &[(&str, &str, &str)] = &[
      "tests/tests/it/api/push_telemetry.rs", "what_clients_push_is_shown"),
     ("transaction.partition.verification.enable",
      "tests/tests/it/transactions/verification.rs", "nobody_is_asked_where_that_is_switched_off"),
+    ("barnabas.state.max.bytes",
+     "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
     ("barnabas.validate.compressed",
      "tests/tests/it/effects/start.rs", "packed_records_are_looked_into_unless_the_header_is_enough"),
     ("barnabas.log.level barnabas.scrub.interval.ms",

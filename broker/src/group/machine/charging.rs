@@ -1,0 +1,72 @@
+//! Finds the groups whose size an event may have changed, so that [`crate::group::charges`] measures them again.
+
+use protocol_codec::coordinator_records::consumer_offsets::Key;
+
+use super::Machine;
+use crate::group::charges::Change;
+use crate::group::consumer::group::Consumer;
+use crate::group::event::{Event, Outcome};
+use crate::group::modern::protocol::Protocol as _;
+use crate::group::record::Record;
+use crate::group::share::group::Share;
+use crate::group::streams::group::Streams;
+use crate::group::timer::TimerKey;
+
+impl Machine {
+    /// The members of a classic group join and leave without a record.
+    pub(super) fn mark_event(&mut self, event: &Event) {
+        match event {
+            Event::Join(_, join) => self.charges.mark(&join.request.group_id, Change::Group),
+            Event::Leave(_, request) => self.charges.mark(&request.group_id, Change::Group),
+            _ => {}
+        }
+    }
+
+    /// The members of a classic group also expire without a record.
+    pub(super) fn mark_timer(&mut self, timer: &TimerKey) {
+        match timer {
+            TimerKey::Session { group, .. }
+            | TimerKey::Join { group }
+            | TimerKey::Sync { group } => {
+                self.charges.mark(group, Change::Group);
+            }
+            TimerKey::Cleanup => self.mark_all_groups(),
+            _ => {}
+        }
+    }
+
+    pub(super) fn mark_all_groups(&mut self) {
+        for group_id in self.groups.keys() {
+            self.charges.mark(group_id, Change::Group);
+        }
+    }
+
+    /// Ends an event: updates the charges of the marked groups and of those that `out` has records for.
+    pub(super) fn update_charges(&mut self, out: Outcome) -> Outcome {
+        for record in &out.records {
+            match record {
+                Record::Offset { key, .. } => self.charges.mark(&key.group, Change::Offsets),
+                Record::Group { key, .. } => self.charges.mark(&key.group, Change::Group),
+                // The charge for the target assignment covers these. Every member writes one in every rebalance, so
+                // measuring the group would take quadratic time. The next cleanup releases revoked partitions.
+                Record::Modern {
+                    key:
+                        Key::ConsumerGroupCurrentMemberAssignment(_)
+                        | Key::StreamsGroupCurrentMemberAssignment(_)
+                        | Key::ShareGroupCurrentMemberAssignment(_),
+                    ..
+                } => {}
+                Record::Modern { key, .. } => {
+                    let group_id = Consumer::group_of(key).or_else(|| Streams::group_of(key));
+                    if let Some(group_id) = group_id.or_else(|| Share::group_of(key)) {
+                        self.charges.mark(group_id, Change::Group);
+                    }
+                }
+            }
+        }
+        self.charges.update(&self.groups, &self.offsets);
+        #[cfg(test)]
+        self.charges.check(&self.groups, &self.offsets);
+        out
+    }
+}
