@@ -87,7 +87,7 @@ fn sign(unsigned: &[u8], issuer: &str) -> CertificateDer<'static> {
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let key_usage = || extension(15, b"\x03\x02\x02\x84");
     let alternative_names = extension(17, b"\x30\x0f\x82\x07a.b.org\x87\x04\x7f\0\0\x01");
-    let name_constraints = extension(30, b"\x30\x0b\xa0\x09\x30\x07\x82\x05b.org");
+    let name_constraints = extension(30, b"\x30\x0b\xa1\x09\x30\x07\x82\x05b.org");
     let policies = || extension(32, b"\x30\x08\x30\x06\x06\x04\x55\x1d\x20\0");
     let leaf = |extensions: &[Vec<u8>]| {
         [vec![UNSIGNED_LEAF], unsigned("client", "intermediate", extensions)].concat()
