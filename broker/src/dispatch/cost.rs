@@ -6,16 +6,18 @@
 //!
 //! `tests/tests/it/hostile/budget.rs` checks the estimates against the broker's peak memory.
 
+use std::any::Any;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use protocol_codec::messages::Request;
+use protocol_codec::messages::{self, Request};
 use protocol_codec::wire::{DecodeError, MAX_ELEMENTS, Reader, allocation_limit};
 
 use super::{Answered, Fault, decode, has_broker_client_id};
 use crate::broker::Broker;
 use crate::context::{ListenerKind, RequestContext};
+use crate::handlers::{metadata, offset_fetch};
 use crate::net::budget::Reservation;
 use crate::net::processing::{Charge, Demand};
 use crate::security::{Operation, Resource};
@@ -57,7 +59,7 @@ pub struct Cost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     None,
-    /// Up to all partitions of the cluster.
+    /// All partitions of the cluster, or only those of the topics that a Metadata request names.
     Partitions,
     /// The configs of each named resource.
     Configs,
@@ -96,12 +98,18 @@ impl Cost {
         reader.elements_read() * element_bytes + self.copies * reader.position()
     }
 
-    fn of_state(&self, broker: &Broker, reader: &Reader) -> usize {
+    /// Returns the cost of the stored state that the response copies.
+    fn of_state(&self, broker: &Broker, request: &dyn Any, version: i16, reader: &Reader) -> usize {
         match self.state {
             State::None | State::Listing => 0,
             State::Partitions => {
                 let image = broker.image();
-                image.topics.partition_count() * PARTITION_BYTES + image.topics.len() * TOPIC_BYTES
+                let all = image.topics.partition_count() * PARTITION_BYTES
+                    + image.topics.len() * TOPIC_BYTES;
+                let named = request
+                    .downcast_ref::<messages::metadata::Request>()
+                    .and_then(|request| metadata::named_partitions(&image, request, version));
+                named.map_or(all, |count| all.min(count.saturating_mul(PARTITION_BYTES)))
             }
             State::Configs => reader.elements_read() * CONFIGS_BYTES,
         }
@@ -156,7 +164,7 @@ impl Admission {
 /// # Errors
 /// Returns [`Fault::Decode`] for a malformed request, [`Fault::TooExpensive`] if the request exceeds the limit for one
 /// request, and [`Fault::Overloaded`] if it had to leave the queue.
-pub(super) async fn admit<R: Request>(
+pub(super) async fn admit<R: Request + 'static>(
     broker: &Broker,
     context: &RequestContext,
     cost: &Cost,
@@ -166,7 +174,7 @@ pub(super) async fn admit<R: Request>(
     loop {
         let mut reader = body.clone().with_element_limit(attempt.elements);
         let demand = match decode::<R>(context, &mut reader) {
-            Ok(request) => match attempt.decoded(broker, context, cost, &reader)? {
+            Ok(request) => match attempt.decoded(broker, context, cost, &request, &reader)? {
                 Ok(admission) => return Ok((request, admission)),
                 Err(demand) => demand,
             },
@@ -192,11 +200,19 @@ impl Attempt {
         broker: &Broker,
         context: &RequestContext,
         cost: &Cost,
+        request: &dyn Any,
         reader: &Reader,
     ) -> Result<Result<Admission, Demand>, Fault> {
         let contents = cost.of_contents(reader);
-        let bytes = contents + cost.of_state(broker, reader);
-        let is_listing = cost.state == State::Listing;
+        let version = context.api_version;
+        let bytes = contents + cost.of_state(broker, request, version, reader);
+        // Every consumer sends a small OffsetFetch after a rebalance. It can wait for replication, so a few of them would
+        // otherwise occupy all listing permits.
+        let is_listing = cost.state == State::Listing
+            && (bytes > UNCHARGED_BYTES
+                || request
+                    .downcast_ref::<messages::offset_fetch::Request>()
+                    .is_none_or(|request| offset_fetch::requests_all_offsets(request, version)));
         let charge = self.charge.take().filter(|_| self.is_final);
         if charge.is_some() {
             return Ok(Ok(Admission { charge, bytes, transferred: None }));

@@ -86,6 +86,21 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
     response
 }
 
+/// Returns the number of partitions in the topics that a request names, or `None` if it requests all topics. A topic that
+/// is named twice counts twice.
+pub(crate) fn named_partitions(
+    image: &MetadataImage,
+    request: &Request,
+    version: i16,
+) -> Option<usize> {
+    let topics = request
+        .topics
+        .as_ref()
+        .filter(|topics| !topics.is_empty() || version >= EMPTY_MEANS_NONE_FROM)?;
+    let existing = topics.iter().filter_map(|topic| find(image, topic).ok());
+    Some(existing.map(|topic| topic.partitions().len()).sum())
+}
+
 /// Requests that mean nothing.
 fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode> {
     for topic in topics {

@@ -35,6 +35,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { groups, ..Default::default() }
 }
 
+/// Returns whether the request is for all offsets of a group, instead of the offsets of named partitions.
+pub(crate) fn requests_all_offsets(request: &Request, version: i16) -> bool {
+    if version < VERSION_GROUPS {
+        return request.topics.is_none();
+    }
+    request.groups.iter().any(|group| group.topics.is_none())
+}
+
 /// What is answered beside the offsets of a group.
 struct Rest {
     /// No topic is named: those that the client sees are meant.

@@ -7,7 +7,7 @@ use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
 use protocol_codec::messages::{
-    consumer_group_heartbeat, describe_log_dirs, fetch, list_transactions,
+    consumer_group_heartbeat, describe_log_dirs, fetch, list_transactions, offset_fetch,
 };
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
@@ -295,19 +295,53 @@ fn padded_produce(padding: i32) -> produce::Request {
     }
 }
 
-#[test]
-fn a_waiting_fetch_gives_way_and_queued_produce_requests_keep_their_order() {
-    let target = Target::start();
+/// Returns a connection of [`ATTACKER`] whose Fetch request waits for records and holds 1 KiB for each of `entries`.
+fn waiting_consumer(target: &Target, entries: u32) -> Client {
     let partition = fetch::FetchPartition { partition_max_bytes: 1000, ..Default::default() };
-    let partitions = vec![partition; 3000];
+    let partitions = vec![partition; entries as usize];
     let topics = vec![fetch::FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
     let fetch =
         fetch::Request { topics, min_bytes: 1, max_wait_ms: i32::MAX, ..Default::default() };
     let mut consumer = target.connect(ATTACKER);
     consumer.send(12, &fetch);
-    let holds_memory = || (target.metric("barnabas_request_memory_bytes") > 3e6).then_some(());
+    let bytes = 1e3 * f64::from(entries);
+    let holds_memory = || (target.metric("barnabas_request_memory_bytes") > bytes).then_some(());
     assert!(eventually(holds_memory).is_some(), "the Fetch request was not charged");
+    consumer
+}
 
+#[test]
+fn small_metadata_and_offset_fetch_requests_do_not_wait_for_the_budget() {
+    let target = Target::start();
+    let mut client = target.connect(ATTACKER);
+    // Describing the whole cluster is now expensive enough to be charged.
+    let _ = create_topic(&mut client, "large", 300, &[]);
+    // This Fetch request takes the principal's whole share.
+    let _consumer = waiting_consumer(&target, 4000);
+    let waits = target.metric("barnabas_request_memory_waits_total");
+
+    let topic = MetadataRequestTopic { name: Some(VICTIM.into()), ..Default::default() };
+    let request = metadata::Request { topics: Some(vec![topic]), ..Default::default() };
+    assert_eq!(client.call(12, &request).topics[0].error_code, 0);
+    let topic =
+        offset_fetch::OffsetFetchRequestTopic { name: VICTIM.into(), partition_indexes: vec![0] };
+    let request = offset_fetch::Request {
+        group_id: TOPIC.into(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    assert_eq!(client.call(7, &request).error_code, 0);
+    assert!(target.metric("barnabas_request_memory_waits_total") <= waits);
+
+    let _ = client.call(12, &metadata::Request { topics: None, ..Default::default() });
+    assert!(target.metric("barnabas_request_memory_waits_total") > waits);
+    target.broker.stop();
+}
+
+#[test]
+fn a_waiting_fetch_gives_way_and_queued_produce_requests_keep_their_order() {
+    let target = Target::start();
+    let mut consumer = waiting_consumer(&target, 3000);
     target.assert_serves_victim();
     assert!(!consumer.has_answer(), "another principal has a share of its own");
 
