@@ -250,7 +250,7 @@ apis! {
         => handler [Alter Cluster];
     DescribeConfigs              1..=4   describe_configs             Everybody Long [CONFIGS]
         => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
-    AlterConfigs                 0..=2   alter_configs                Everybody Short
+    AlterConfigs                 0..=2   alter_configs                Everybody Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
     DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long [PARTITIONS]
@@ -271,7 +271,7 @@ apis! {
         => handler [Delete Group];
     ElectLeaders                 0..=2   elect_leaders                Everybody Short [PARTITIONS]
         => handler [Alter Cluster];
-    IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short
+    IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
     AlterPartitionReassignments  0..=1   alter_partition_reassignments Everybody Short

@@ -51,6 +51,8 @@ pub struct Cost {
     element_bytes: usize,
     /// How often a string or byte field of the request is copied.
     copies: usize,
+    /// Whether a string can be copied for each element, as a topic name is into the error message of each partition.
+    repeats_strings: bool,
     state: State,
     waiting: WhileWaiting,
 }
@@ -79,8 +81,13 @@ enum WhileWaiting {
 }
 
 impl Cost {
-    pub(super) const DEFAULT: Self =
-        Self { element_bytes: 1024, copies: 4, state: State::None, waiting: WhileWaiting::Keep };
+    pub(super) const DEFAULT: Self = Self {
+        element_bytes: 1024,
+        copies: 4,
+        repeats_strings: true,
+        state: State::None,
+        waiting: WhileWaiting::Keep,
+    };
     /// Records are not copied. Decompression has its own limits; see `handlers/produce/check.rs`.
     pub(super) const PRODUCE: Self =
         Self { element_bytes: 512, copies: 0, waiting: WhileWaiting::Transfer, ..Self::DEFAULT };
@@ -89,12 +96,14 @@ impl Cost {
     pub(super) const REBALANCE: Self = Self { waiting: WhileWaiting::Release, ..Self::DEFAULT };
     pub(super) const PARTITIONS: Self = Self { state: State::Partitions, ..Self::DEFAULT };
     pub(super) const CONFIGS: Self = Self { state: State::Configs, ..Self::DEFAULT };
+    /// A request for thousands of topics can contain one long value, such as a list of throttled replicas.
+    pub(super) const ALTER_CONFIGS: Self = Self { repeats_strings: false, ..Self::DEFAULT };
     pub(super) const LISTING: Self = Self { state: State::Listing, ..Self::DEFAULT };
 
     /// Returns the cost of the request that `reader` has decoded, without the stored state.
     fn of_contents(&self, reader: &Reader) -> usize {
-        // A string can be copied once per element, as a topic name is into the error message of each partition.
-        let element_bytes = self.element_bytes + self.copies * reader.longest_string();
+        let repeated = if self.repeats_strings { reader.longest_string() } else { 0 };
+        let element_bytes = self.element_bytes + self.copies * repeated;
         reader.elements_read() * element_bytes + self.copies * reader.position()
     }
 

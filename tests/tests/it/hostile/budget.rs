@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use broker::dispatch::{APIS, Serves};
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
+use protocol_codec::messages::incremental_alter_configs::{
+    self, AlterConfigsResource, AlterableConfig,
+};
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
 use protocol_codec::messages::{
@@ -373,5 +376,26 @@ fn only_nodes_may_exceed_the_limit_for_one_request() {
     }
     let _ = target.broker.process().wait_for_line("increase queued.max.request.bytes");
     assert!(target.metric("barnabas_request_memory_rejections_total") >= 2.0);
+    target.broker.stop();
+}
+
+/// `kafka-reassign-partitions.sh --throttle` sends such a request.
+#[test]
+fn one_long_config_value_does_not_make_a_request_for_many_topics_too_expensive() {
+    let target = Target::start();
+    let throttle = |topic: &str, replicas: &str| AlterConfigsResource {
+        resource_type: tests::configs::TOPIC,
+        resource_name: topic.into(),
+        configs: vec![AlterableConfig {
+            name: "leader.replication.throttled.replicas".into(),
+            config_operation: 0,
+            value: Some(replicas.into()),
+        }],
+    };
+    let replicas: Vec<_> = (0..4000).map(|partition| format!("{partition}:1")).collect();
+    let mut resources = vec![throttle(TOPIC, &replicas.join(","))];
+    resources.extend((0..1500).map(|number| throttle(&format!("topic-{number}"), "0:1")));
+    let request = incremental_alter_configs::Request { resources, validate_only: true };
+    assert_eq!(target.connect(ATTACKER).call(1, &request).responses[0].error_code, 0);
     target.broker.stop();
 }
