@@ -191,7 +191,8 @@ impl ProcessingBudget {
         out.counter("barnabas_request_memory_rejections_total", help, &[], rejected);
     }
 
-    /// Lists the permits for a demand in the order of acquisition, each with the counter of its waiters.
+    /// Lists the permits for a demand in the order of acquisition, each with the counter of its waiters. The share comes
+    /// first, so a request that waits for its own principal holds nothing that other principals need.
     fn steps<'a>(
         &'a self,
         share: &'a Pool,
@@ -202,9 +203,9 @@ impl ProcessingBudget {
         let oversized = u32::from(units(demand.bytes) > self.share_units);
         [
             (&share.listings, listings, &share.waiting),
-            (&total.listings, listings, &total.waiting),
             (&share.memory, memory, &share.waiting),
             (&self.oversized, oversized, &total.waiting),
+            (&total.listings, listings, &total.waiting),
             (&total.memory, memory, &total.waiting),
         ]
     }
@@ -230,5 +231,42 @@ impl ProcessingBudget {
         let share = Arc::new(Pool::new(self.share_units as usize, LISTINGS_PER_SHARE));
         shares.insert(owner, Arc::downgrade(&share));
         share
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::task::{Context, Waker};
+
+    use super::*;
+    use crate::config::SecurityProtocol;
+    use crate::context::{ListenerInfo, ListenerKind};
+
+    fn connection(host: u8) -> Arc<ConnectionInfo> {
+        let protocol = SecurityProtocol::Plaintext;
+        let listener =
+            ListenerInfo { name: "PLAINTEXT".into(), kind: ListenerKind::Broker, protocol };
+        Arc::new(ConnectionInfo::new(0, &listener, SocketAddr::from(([10, 0, 0, host], 1))))
+    }
+
+    #[test]
+    fn listings_that_wait_for_their_own_share_do_not_block_other_principals() {
+        let budget = ProcessingBudget::new(2 << 20);
+        let connections = [connection(1), connection(2)];
+        let (mut held, mut queued) = (Vec::new(), Vec::new());
+        for connection in &connections {
+            held.push(
+                budget.try_charge(connection, Demand { bytes: 1, is_listing: false }).unwrap(),
+            );
+            for _ in 0..LISTINGS_PER_SHARE {
+                let whole_share = Demand { bytes: 1 << 20, is_listing: true };
+                let mut charge = Box::pin(budget.charge(connection, whole_share));
+                assert!(charge.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+                queued.push(charge);
+            }
+        }
+        assert!(budget.try_charge(&connection(3), Demand { bytes: 1, is_listing: true }).is_some());
+        drop((queued, held));
     }
 }
