@@ -74,6 +74,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
     /// The memory of an entry in the cache's own tables, which are at least about half full.
     const ENTRY_BYTES: usize = 2 * (size_of::<(K, Entry<V>)>() + size_of::<(i64, K)>());
 
+    /// Creates an empty cache.
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -87,10 +88,12 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
         }
     }
 
+    /// Returns the number of entries of all principals.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
+    /// Returns whether the cache has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -262,6 +262,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the values of the `barnabas.metadata.max.*` keys.
     pub(super) fn metadata_limits(&self) -> MetadataLimits {
         MetadataLimits {
             partitions_per_broker: self.size("barnabas.metadata.max.partitions.per.broker"),

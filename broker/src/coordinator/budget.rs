@@ -33,12 +33,15 @@ pub struct Size {
 }
 
 impl Size {
+    /// The size of no state.
     pub const ZERO: Self = Self { retained: 0, active: 0 };
 
+    /// Returns a size of `bytes` in the retained pool.
     pub const fn retained(bytes: usize) -> Self {
         Self { retained: bytes, active: 0 }
     }
 
+    /// Returns a size of `bytes` in the active pool.
     pub const fn active(bytes: usize) -> Self {
         Self { retained: 0, active: bytes }
     }
@@ -163,10 +166,12 @@ impl Charge {
         Self { budget: Arc::clone(budget), owner, size: Size::ZERO }
     }
 
+    /// Returns the principal that is charged.
     pub fn owner(&self) -> &Owner {
         &self.owner
     }
 
+    /// Returns the charged size.
     pub fn size(&self) -> Size {
         self.size
     }

@@ -69,7 +69,7 @@ enum State {
     Listing,
 }
 
-/// What happens to the charge when the handler starts to wait.
+/// The treatment of the charge while the handler waits.
 #[derive(Clone, Copy, Debug)]
 enum WhileWaiting {
     Keep,
@@ -81,6 +81,7 @@ enum WhileWaiting {
 }
 
 impl Cost {
+    /// The cost of an API whose response size depends only on the request.
     pub(super) const DEFAULT: Self = Self {
         element_bytes: 1024,
         copies: 4,
@@ -93,11 +94,15 @@ impl Cost {
         Self { element_bytes: 512, copies: 0, waiting: WhileWaiting::Transfer, ..Self::DEFAULT };
     /// The budget for the frames of unauthenticated clients limits these requests.
     pub(super) const SASL: Self = Self { copies: 0, ..Self::DEFAULT };
+    /// JoinGroup and SyncGroup, which wait for the other members of the group.
     pub(super) const REBALANCE: Self = Self { waiting: WhileWaiting::Release, ..Self::DEFAULT };
+    /// An API that describes partitions.
     pub(super) const PARTITIONS: Self = Self { state: State::Partitions, ..Self::DEFAULT };
+    /// An API that returns the configs of each named resource.
     pub(super) const CONFIGS: Self = Self { state: State::Configs, ..Self::DEFAULT };
     /// A request for thousands of topics can contain one long value, such as a list of throttled replicas.
     pub(super) const ALTER_CONFIGS: Self = Self { repeats_strings: false, ..Self::DEFAULT };
+    /// An API that returns stored state of unknown size.
     pub(super) const LISTING: Self = Self { state: State::Listing, ..Self::DEFAULT };
 
     /// Returns the cost of the request that `reader` has decoded, without the stored state.

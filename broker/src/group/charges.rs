@@ -17,6 +17,7 @@ use super::size;
 use crate::coordinator::budget::{Charge, Owner, Size, StateBudget, StateLimitExceeded};
 use crate::coordinator::owned::owned_str;
 
+/// The charges of all groups in one partition of `__consumer_offsets`.
 #[derive(Debug)]
 pub(crate) struct Charges {
     budget: Arc<StateBudget>,

@@ -87,7 +87,7 @@ pub enum Event {
     },
     /// A share group has no state any more in these topics.
     ForgetShares(Token, StrBytes, Vec<Uuid>, Deletion),
-    /// An operator is about to let a share group begin somewhere else in these partitions.
+    /// An operator is about to reset a share group's start offsets in these partitions.
     RaiseShareEpoch(Token, StrBytes, BTreeSet<(Uuid, i32)>),
     /// An operator has let a share group begin in these partitions.
     BeginShares(Token, StrBytes, Vec<Begun>),

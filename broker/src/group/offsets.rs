@@ -179,7 +179,7 @@ impl Offsets {
         self.resize(group, freed, Size::ZERO);
     }
 
-    /// Replays the end of a producer's transaction; gives the groups in which it had offsets.
+    /// Replays the end of a producer's transaction and returns the groups in which it had offsets.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) -> Vec<StrBytes> {
         let mut groups = Vec::new();
         for ((group_id, topic, partition), offset) in self.pending.end(producer_id) {

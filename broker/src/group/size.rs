@@ -115,6 +115,7 @@ pub(super) fn of_assignment(group: &Group) -> usize {
     }
 }
 
+/// Returns the active bytes of the encoded assignments of a classic group.
 pub(super) fn classic_assignment<'a>(assignments: impl Iterator<Item = &'a Bytes>) -> usize {
     assignments.map(Bytes::len).sum::<usize>().max(CLASSIC_DATA_BYTES_MIN)
 }

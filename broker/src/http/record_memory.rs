@@ -19,6 +19,7 @@ const CONCURRENT_REQUESTS: usize = 4;
 /// The limit for unsent responses. One user's share is enough for the largest record that the console decompresses.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
+/// The limits that all requests for records share.
 #[derive(Debug)]
 pub(super) struct RecordMemory {
     requests: Semaphore,

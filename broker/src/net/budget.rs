@@ -153,6 +153,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
+/// Returns the number of semaphore permits for `bytes`, rounded up.
 pub(super) fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }

@@ -331,7 +331,7 @@ impl Connection<'_> {
                         patience.begin(now);
                     }
                     if now >= started + CHARGED_WRITE_TIMEOUT
-                        && self.net.processing.is_wanted(self.info)
+                        && self.net.processing.blocks_others(self.info)
                     {
                         self.net.processing.count_rejection();
                         return Err(End::BlocksOthers);

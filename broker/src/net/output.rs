@@ -64,7 +64,7 @@ pub struct Output {
     reservations: Vec<Reservation>,
     /// An answer waits that the memory budget had no room for.
     is_overdrawn: bool,
-    /// The processing budget covers such responses instead.
+    /// The parts of the processing budget that are held for responses that did not fit into the memory budget.
     charges: Vec<Charge>,
 }
 
@@ -116,13 +116,13 @@ impl Output {
         is_charged || self.is_empty()
     }
 
-    /// Returns whether the response of `bytes` that was just passed to [`Output::charge`] is large and not covered.
-    pub fn needs_cover(&self, bytes: usize) -> bool {
+    /// Returns whether the response of `bytes` that was just passed to [`Output::charge`] is large and did not fit.
+    pub fn exceeds_budget(&self, bytes: usize) -> bool {
         self.is_overdrawn && bytes > UNCHARGED_BYTES_MAX
     }
 
     /// Keeps a part of the processing budget until all output is written.
-    pub fn cover(&mut self, charge: Charge) {
+    pub fn keep_charge(&mut self, charge: Charge) {
         self.charges.push(charge);
     }
 

@@ -133,7 +133,7 @@ impl<'a> Pending<'a> {
                 if !output.charge(bytes, answers) {
                     return Err(End::NoMemory { bytes });
                 }
-                if output.needs_cover(bytes) && !answered.is_for_node {
+                if output.exceeds_budget(bytes) && !answered.is_for_node {
                     // Otherwise every connection could leave one large response unread.
                     let budget = &self.broker.net().processing;
                     let demand = Demand { bytes, is_listing: false };
@@ -143,7 +143,7 @@ impl<'a> Pending<'a> {
                         budget.count_rejection();
                         return Err(End::NoMemory { bytes });
                     };
-                    output.cover(charge);
+                    output.keep_charge(charge);
                 }
                 response.write_to(output)?;
             }

@@ -6,7 +6,7 @@
 //!
 //! Requests wait here instead of failing, which is why this module uses semaphores and not `FairShare`. Waiting cannot
 //! deadlock, because every request acquires its permits in the same order, requests between nodes acquire none, and a
-//! holder that waits for its client gives way when another request [needs the memory](ProcessingBudget::is_wanted).
+//! holder that waits for its client gives way when another request [needs the memory](ProcessingBudget::blocks_others).
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -57,7 +57,7 @@ struct Pool {
     waiting: AtomicUsize,
 }
 
-/// What a request needs from the budget.
+/// The memory and the permits that a request needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
     pub bytes: usize,
@@ -145,7 +145,7 @@ impl ProcessingBudget {
     }
 
     /// Returns whether a request waits for memory that this connection could release.
-    pub fn is_wanted(&self, connection: &ConnectionInfo) -> bool {
+    pub fn blocks_others(&self, connection: &ConnectionInfo) -> bool {
         connection.is_charged()
             && (self.total.waiting.load(Relaxed) > 0
                 || self.share(connection).waiting.load(Relaxed) > 0)
@@ -165,7 +165,7 @@ impl ProcessingBudget {
             let mut until = deadline;
             if context.connection.is_charged() {
                 let may_end = context.received.elapsed() >= LONG_POLL_GRACE;
-                if may_end && self.is_wanted(&context.connection) {
+                if may_end && self.blocks_others(&context.connection) {
                     return None;
                 }
                 until = until.min(Instant::now() + LONG_POLL_GRACE);

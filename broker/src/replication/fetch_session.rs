@@ -207,6 +207,7 @@ impl FetchSession {
 }
 
 impl FetchSessionCache {
+    /// Creates empty caches. The configured limits apply only to the sessions of consumers.
     pub fn new(config: &FetchConfig) -> Self {
         let consumers = FairCache::new(Limits {
             name: "fetch_sessions",
@@ -261,7 +262,7 @@ impl FetchSessionCache {
         slot.session.take().ok_or(ErrorCode::InvalidFetchSessionEpoch)
     }
 
-    /// Puts back what was taken. A session that has outgrown its principal's share ends.
+    /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
     pub fn put_back(&self, owner: Owner<'_>, session: FetchSession, now_ms: i64) {
         let (id, bytes) = (session.id, session.heap_bytes());
         let mut sessions = self.lock(owner);

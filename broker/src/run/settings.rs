@@ -29,6 +29,7 @@ pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
     config.network.queued_max_request_bytes.map_or_else(MemoryBudget::of_machine, MemoryBudget::new)
 }
 
+/// Returns the budget that `barnabas.state.max.bytes` configures.
 pub(super) fn state_budget(config: &BrokerConfig) -> StateBudget {
     let bytes = config.coordinators.state_max_bytes.unwrap_or_else(|| memory_limit() / 4);
     StateBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX))

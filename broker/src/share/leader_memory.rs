@@ -29,6 +29,7 @@ pub struct Charge {
 }
 
 impl LeaderMemory {
+    /// Creates an empty account with a limit of `max_bytes` for all principals together.
     pub fn new(max_bytes: usize) -> Self {
         Self(Arc::new(Mutex::new(FairShare::new(max_bytes))))
     }

@@ -35,6 +35,7 @@ impl Machine {
         }
     }
 
+    /// Marks every group to be measured at the end of the event.
     pub(super) fn mark_all_groups(&mut self) {
         for group_id in self.groups.keys() {
             self.charges.mark(group_id, Change::Group);

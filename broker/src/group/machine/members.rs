@@ -134,8 +134,8 @@ impl Machine {
     }
 }
 
-/// A group that is only there: the first valid JoinGroup of a new member makes it, whatever becomes of the
-/// member. As in Kafka it is on disk from then on, until there is nothing in it at a clean-up.
+/// Returns the record of an empty group. The first valid JoinGroup request of a new member creates the group, even if the
+/// member never completes the join. As in Kafka, the group stays on disk until a cleanup finds it empty.
 fn new_group(group_id: &StrBytes, now: Now) -> Record {
     let value = GroupMetadataValue {
         protocol: None,

@@ -13,6 +13,7 @@ use crate::security::Principal;
 /// The [`Owner`] of an ID in eight bytes, because there may be millions of IDs.
 pub(super) type IdOwner = Option<Arc<Principal>>;
 
+/// The charges of all transactional IDs in one partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub(in crate::transaction) struct Charges {
     budget: Arc<StateBudget>,
