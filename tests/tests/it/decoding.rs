@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::thread;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
 use protocol_codec::records::{BatchBuilder, Compression, Header};
 use protocol_codec::wire::Records;
@@ -43,6 +44,38 @@ fn start_registry(respond: impl Fn(&str) -> Value + Send + 'static) -> String {
     url
 }
 
+/// Encodes a length-delimited Protobuf field.
+fn delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let (mut field, mut length) = (vec![number << 3 | 2], bytes.len());
+    while length > 0x7f {
+        field.push(length.to_le_bytes()[0] | 0x80);
+        length >>= 7;
+    }
+    field.push(length.to_le_bytes()[0]);
+    [&field[..], bytes].concat()
+}
+
+/// Returns a proto3 file with one message type. `parts` are the encoded fields of its `DescriptorProto`.
+fn protobuf_schema(parts: &[Vec<u8>]) -> Value {
+    let message = [delimited(1, b"M"), parts.concat()].concat();
+    let file = [delimited(4, &message), delimited(12, b"proto3")].concat();
+    json!({"schemaType": "PROTOBUF", "schema": BASE64_STANDARD.encode(file)})
+}
+
+/// Returns an invalid schema for which the errors of `prost-reflect` would take hundreds of megabytes.
+fn conflicting_protobuf_schema(id: &str) -> Value {
+    let field =
+        |name: &[u8]| delimited(2, &[&delimited(1, name)[..], &[0x18, 1, 0x28, 5]].concat());
+    let (fields, range) = (field(b"a").repeat(1_000), [0x08, 0, 0x10, 9]);
+    let value = delimited(2, &delimited(1, b"V"));
+    let enumeration = [delimited(1, b"E"), value.repeat(1_000), delimited(4, &range).repeat(1_000)];
+    match id {
+        "4" => protobuf_schema(&[fields, delimited(9, &range).repeat(1_000)]),
+        "5" => protobuf_schema(&[delimited(4, &enumeration.concat())]),
+        _ => protobuf_schema(&[field(format!("a{}", "_".repeat(300_000)).as_bytes()), fields]),
+    }
+}
+
 fn hostile_registry(path: &str) -> Value {
     let link = |number: u32| {
         let next = format!("link{}", number + 1);
@@ -57,6 +90,9 @@ fn hostile_registry(path: &str) -> Value {
         "/schemas/ids/1" => json!({"schema": nulls.to_string()}),
         "/schemas/ids/2" => link(0),
         "/schemas/ids/3" => json!({"schema": format!("\"int\"{}", " ".repeat(3 << 20))}),
+        _ if path.starts_with("/schemas/ids/") => {
+            conflicting_protobuf_schema(path.trim_start_matches("/schemas/ids/"))
+        }
         _ => link(
             path.strip_prefix("/subjects/link")
                 .unwrap()
@@ -224,6 +260,18 @@ fn reference_chains_and_huge_schemas_are_errors() {
         let error = decoding_error(&console.address, offset);
         assert!(error.contains(expected), "{error}");
     }
+    console.broker.stop();
+}
+
+#[test]
+fn conflicts_in_a_protobuf_schema_do_not_multiply() {
+    let mut console = Console::start();
+    let values = [4, 5, 6].map(|id| [0, 0, 0, 0, id, 0]);
+    console.produce(Compression::None, &values.each_ref().map(|value| &value[..]), &[]);
+    let before = console.peak_mb();
+    let errors = [0, 1, 2].map(|offset| decoding_error(&console.address, offset));
+    console.assert_growth_below(before, 64.0);
+    assert!(errors[2].contains("a name has 300001 bytes"), "{errors:?}");
     console.broker.stop();
 }
 

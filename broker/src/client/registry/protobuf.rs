@@ -68,7 +68,8 @@ impl ProtobufSchema {
             last_name.clone_from(&file.name);
             file.dependency = pool.files().map(|file| file.name().to_owned()).collect();
             (file.public_dependency, file.weak_dependency) = Default::default();
-            (file.service, file.extension) = Default::default();
+            (file.service, file.extension, file.source_code_info) = Default::default();
+            file.enum_type.iter_mut().for_each(|one| one.reserved_range.clear());
             // The library does not support editions. Like proto2, they track field presence by default.
             file.syntax = file.syntax.filter(|syntax| syntax == "proto3");
             let package = check_name(file.package())?.to_owned();
@@ -153,7 +154,12 @@ fn prepare(
         return Err(format!("the name {full_name} is reserved"));
     }
     message.extension.clear();
+    // The library collects one error for each pair of a number and a reserved range that contains it.
+    message.reserved_range.clear();
+    message.enum_type.iter_mut().for_each(|one| one.reserved_range.clear());
     for field in &mut message.field {
+        // The library copies the name into the error of each field that conflicts with it.
+        check_name(field.name())?;
         // The library copies the default into each decoded field.
         field.default_value = None;
         let name = field.type_name().trim_start_matches('.');
