@@ -153,8 +153,9 @@ async fn serve(
     let said = take_down(&mut lookup, request, member);
     let mut told: BTreeMap<Place, Told> = BTreeMap::new();
     let mut error = ErrorCode::None;
-    // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
-    if !places.all.is_empty() && request.max_records != 0 && request.max_bytes != 0 {
+    // A request that cannot acquire anything only acknowledges or updates the session, and does not wait. It
+    // would otherwise hold a copy of a session that is full of unknown partitions, which no budget accounts for.
+    if !places.all.is_empty() && request.max_records > 0 && request.max_bytes != 0 {
         match fetch(&mut lookup, request, member, &places.all).await {
             Ok(fetched) => told = fetched,
             Err(denied) => error = denied,

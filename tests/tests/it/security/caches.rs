@@ -250,6 +250,18 @@ fn denied_and_unknown_partitions_get_no_share_session() {
     let (error, partitions) = share(&mut alice, "a", 1, &[]);
     assert_eq!(error, 0);
     assert!(partitions.contains(&ErrorCode::UnknownTopicId.code()), "{partitions:?}");
+
+    // A waiting request would hold an uncharged copy of such a session.
+    let request = share_fetch::Request {
+        group_id: Some("group".into()),
+        member_id: Some("a".into()),
+        share_session_epoch: 2,
+        max_records: -1,
+        min_bytes: 1,
+        max_wait_ms: i32::MAX,
+        ..Default::default()
+    };
+    assert_eq!(alice.call(2, &request).error_code, 0);
     broker.stop();
 }
 
