@@ -269,12 +269,12 @@ impl GroupCoordinator {
     }
 
     /// The groups of all partitions that this broker leads.
-    pub async fn list_groups(&self, request: list_groups::Request) -> list_groups::Response {
+    pub async fn list_groups(&self) -> list_groups::Response {
         let error = |error: ErrorCode| list_groups::Response {
             error_code: error.into(),
             ..Default::default()
         };
-        let waiters = match self.ask_all(|token| Event::ListGroups(token, request.clone())) {
+        let waiters = match self.ask_all(Event::ListGroups) {
             Ok(waiters) => waiters,
             Err(code) => return error(code),
         };

@@ -3,7 +3,7 @@
 use controller::MetadataImage;
 use protocol_codec::messages::delete_groups::DeletableGroupResult;
 use protocol_codec::messages::describe_groups::DescribedGroup;
-use protocol_codec::messages::list_groups::{ListedGroup, Request as ListRequest};
+use protocol_codec::messages::list_groups::ListedGroup;
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::GroupConfig;
@@ -59,19 +59,8 @@ fn describe_unknown(group_id: &StrBytes, version: i16, reason: &str) -> Describe
     described
 }
 
-/// Filters are case-insensitive; an empty one lets everything through.
-pub(super) fn list<'g>(
-    groups: impl Iterator<Item = &'g Group>,
-    request: &ListRequest,
-) -> Vec<ListedGroup> {
-    let passes = |filter: &[StrBytes], name: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name))
-    };
-    let listed = groups.filter(|group| {
-        passes(&request.states_filter, group.state_name())
-            && passes(&request.types_filter, group.type_name())
-    });
-    listed
+pub(super) fn list<'g>(groups: impl Iterator<Item = &'g Group>) -> Vec<ListedGroup> {
+    groups
         .map(|group| ListedGroup {
             group_id: group.id().clone(),
             protocol_type: group.protocol_type(),

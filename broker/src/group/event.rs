@@ -65,7 +65,7 @@ pub enum Event {
     OffsetFetch(Token, OffsetFetch),
     OffsetDelete(Token, offset_delete::Request),
     DescribeGroups(Token, i16, Vec<StrBytes>),
-    ListGroups(Token, list_groups::Request),
+    ListGroups(Token),
     DeleteGroups(Token, Vec<StrBytes>),
     ConsumerHeartbeat(Token, Box<Beat>),
     DescribeConsumers(Token, Vec<StrBytes>),

@@ -227,7 +227,7 @@ impl Machine {
             Event::DescribeGroups(token, version, group_ids) => {
                 out.reply(token, self.describe_groups(version, &group_ids));
             }
-            Event::ListGroups(token, request) => out.reply(token, self.list_groups(&request)),
+            Event::ListGroups(token) => out.reply(token, self.list_groups()),
             Event::DeleteGroups(token, group_ids) => {
                 self.delete_groups(now, &mut out, token, &group_ids);
             }

@@ -64,7 +64,7 @@ impl Rig {
     }
 
     async fn list(&self) -> list_groups::Response {
-        self.coordinator.list_groups(list_groups::Request::default()).await
+        self.coordinator.list_groups().await
     }
 
     async fn state(&self) -> String {

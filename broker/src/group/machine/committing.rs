@@ -1,6 +1,6 @@
 //! Offsets: committed at once or in a transaction, fetched, expired, and deleted with their group. What operators ask.
 
-use protocol_codec::messages::{list_groups, offset_commit, offset_delete};
+use protocol_codec::messages::{offset_commit, offset_delete};
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::{EndTransaction, ProducerBatch};
 use tracing::info;
@@ -134,8 +134,8 @@ impl Machine {
         Answer::DescribeGroups(group_ids.iter().map(describe).collect())
     }
 
-    pub(super) fn list_groups(&self, request: &list_groups::Request) -> Answer {
-        Answer::ListGroups(describe::list(self.groups.values(), request))
+    pub(super) fn list_groups(&self) -> Answer {
+        Answer::ListGroups(describe::list(self.groups.values()))
     }
 
     pub(super) fn delete_offsets(

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use protocol_codec::data::{ConsumerProtocolSubscription, encode_with_version};
 use protocol_codec::messages::{
-    consumer_group_heartbeat, heartbeat, join_group, leave_group, list_groups, offset_commit,
-    offset_delete, offset_fetch, sync_group,
+    consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_commit, offset_delete,
+    offset_fetch, sync_group,
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{StrBytes, Uuid};
@@ -63,11 +63,7 @@ pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
             let version = args.number("v", 6);
             Event::DescribeGroups(world.token(), version, vec![group_id])
         }
-        "list" => {
-            let texts = |key| args.list(key).into_iter().map(StrBytes::from).collect();
-            let (states_filter, types_filter) = (texts("states"), texts("types"));
-            Event::ListGroups(world.token(), list_groups::Request { states_filter, types_filter })
-        }
+        "list" => Event::ListGroups(world.token()),
         other => panic!("no such command: {other}"),
     }
 }
