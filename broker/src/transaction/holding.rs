@@ -59,8 +59,7 @@ async fn find_locally(
     coordinator: &TransactionCoordinator,
     producer_id: i64,
 ) -> Option<describe_transactions::TransactionState> {
-    let filter =
-        Filter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1, pattern: None };
+    let filter = Filter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
     let listed = coordinator.list(filter).await.ok()?.pop()?;
     coordinator.describe(vec![listed.transactional_id]).await.pop()
 }

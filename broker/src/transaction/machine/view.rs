@@ -1,34 +1,30 @@
 //! What administrators see of transactional ids.
 
-use std::sync::Arc;
-
 use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::Machine;
 use super::event::Now;
 use super::state::{Transaction, TransactionState};
-use crate::pattern::Pattern;
 
 /// Which ids are listed: those that everything here lets through.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Filter {
     /// `None`: any.
     pub states: Option<Vec<TransactionState>>,
-    /// Empty: any.
+    /// Sorted in ascending order. An empty list matches any producer.
     pub producer_ids: Vec<i64>,
     /// Only what began longer ago; negative: whatever.
     pub longer_than_ms: i64,
-    pub pattern: Option<Arc<Pattern>>,
 }
 
 impl Filter {
-    fn lets_through(&self, now: Now, id: &str, known: &Transaction) -> bool {
+    fn lets_through(&self, now: Now, known: &Transaction) -> bool {
         let lasts_ms = now.wall_ms.saturating_sub(known.started_ms);
         self.states.as_ref().is_none_or(|states| states.contains(&known.state))
-            && (self.producer_ids.is_empty() || self.producer_ids.contains(&known.shown().id))
+            && (self.producer_ids.is_empty()
+                || self.producer_ids.binary_search(&known.shown().id).is_ok())
             && (self.longer_than_ms < 0 || lasts_ms > self.longer_than_ms)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
     }
 }
 
@@ -101,8 +97,7 @@ impl Machine {
         now: Now,
         filter: &Filter,
     ) -> Vec<list_transactions::TransactionState> {
-        let wanted =
-            self.transactions.iter().filter(|(id, known)| filter.lets_through(now, id, known));
+        let wanted = self.transactions.iter().filter(|(_, known)| filter.lets_through(now, known));
         wanted
             .map(|(id, known)| list_transactions::TransactionState {
                 transactional_id: id.clone(),

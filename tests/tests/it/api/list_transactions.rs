@@ -2,6 +2,8 @@
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::list_transactions;
+use tests::barnabas::Node;
+use tests::client::Client;
 use tests::coordinator::settled;
 use tests::transactions::{Producer, describe};
 
@@ -85,4 +87,22 @@ fn filters() {
             );
         }
     });
+}
+
+#[test]
+fn producer_id_filters_may_be_in_any_order() {
+    let node = Node::new().with("transaction.state.log.num.partitions", "1");
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let [a, _, c] = ["a", "b", "c"].map(|id| Producer::begin(&mut client, id).id);
+    let request = list_transactions::Request {
+        producer_id_filters: vec![c, i64::MAX, i64::MAX, a, -1],
+        duration_filter: -1,
+        ..Default::default()
+    };
+    let listed = client.call(1, &request).transaction_states;
+    let mut ids: Vec<&str> = listed.iter().map(|state| &*state.transactional_id).collect();
+    ids.sort_unstable();
+    assert_eq!(ids, ["a", "c"]);
+    broker.stop();
 }
