@@ -116,6 +116,7 @@ impl Peer<'_> {
     }
 
     fn refused(&self, why: String) -> LoginError {
-        LoginError::Refused { user: self.identity.user.clone(), why }
+        // A console user chooses this name without credentials, and the error is logged.
+        LoginError::Refused { user: self.identity.user.chars().take(256).collect(), why }
     }
 }

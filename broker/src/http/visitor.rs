@@ -35,6 +35,9 @@ const REFUSED_AFTER: Duration = Duration::from_secs(1);
 /// Each login hashes a password and opens a Kafka connection for an unauthenticated client. Further logins wait.
 const CONCURRENT_LOGINS_MAX: usize = 4;
 
+/// The name of a failed login is shortened, so that truncation of the log line does not remove the reason.
+const LOGGED_USER_CHARS_MAX: usize = 100;
+
 /// What the page knows of its visitors.
 #[derive(Debug)]
 pub(super) struct Visitors {
@@ -202,6 +205,7 @@ impl Visitors {
                 Ok(format!("{}={secret}; HttpOnly; SameSite=Strict{only_encrypted}", cookie(ends)))
             }
             Err(why) => {
+                let user: String = user.chars().take(LOGGED_USER_CHARS_MAX).collect();
                 repeats::about(Client { principal: Principal::anonymous(), host }, || {
                     tracing::warn!(browser = %host, "{user:?} is not let in at the page: {why}");
                 });

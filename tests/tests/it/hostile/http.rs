@@ -109,8 +109,9 @@ fn failed_logins_write_short_log_lines() {
     let login = |bytes| format!(r#"{{"user":"{}","password":"x"}}"#, "\x7f".repeat(bytes));
     console.post("/api/login", "", &login(2_000_000));
     assert_eq!(status(&console.post("/api/login", "", &login(60_000))), 401);
-    let line = console.broker.process().wait_for_line("is not let in at the page");
-    assert!(line.len() < 5000, "the line has {} bytes", line.len());
+    let _ = console.broker.process().wait_for_line("is not let in at the page");
+    let longest = console.broker.process().output().lines().map(str::len).max().unwrap();
+    assert!(longest < 5000, "a line has {longest} bytes");
     assert_eq!(console.announce("/api/login", "", 2_000_000).0, 413);
     let chunked = console.begin("/api/login", "Transfer-Encoding: chunked\r\n");
     assert_eq!(status(&finish(chunked, &format!("10001\r\n{}", " ".repeat(0x10001)))), 413);
