@@ -11,6 +11,7 @@ use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::watch;
 
 use crate::config::SecurityProtocol;
+use crate::coordinator::producer_budget::RejectedBatches;
 use crate::dispatch::Serves;
 use crate::quota::Account;
 use crate::security::Principal;
@@ -56,6 +57,8 @@ pub struct ConnectionInfo {
     is_held: AtomicBool,
     /// The number of [charges](crate::net::processing::Charge) that the connection holds or waits for.
     pub(crate) charges: AtomicUsize,
+    /// The batches that were rejected by the limit for producer state.
+    pub(crate) rejected_batches: Mutex<RejectedBatches>,
     /// What its client uses of the broker.
     pub account: Account,
     /// See [`ConnectionInfo::count_as_client`].
@@ -138,6 +141,7 @@ impl ConnectionInfo {
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
             charges: AtomicUsize::new(0),
+            rejected_batches: Mutex::default(),
             account: Account::default(),
             client: OnceLock::new(),
             kept: OnceLock::new(),

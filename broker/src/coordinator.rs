@@ -22,6 +22,7 @@ pub mod log;
 pub mod machine;
 pub(crate) mod owned;
 pub mod partition;
+pub mod producer_budget;
 mod queue;
 pub mod runtime;
 mod shard;

@@ -35,6 +35,7 @@ impl ToErrorCode for AppendError {
             }
             AppendError::Producer(error) => error.error_code(),
             AppendError::Unverified(_) => ErrorCode::InvalidTxnState,
+            AppendError::NewProducer(_) => ErrorCode::NotEnoughReplicas,
             AppendError::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,
             AppendError::BatchLargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
             AppendError::Marker(_) => ErrorCode::InvalidRecord,

@@ -52,6 +52,7 @@ pub use log::Log;
 pub use log::append::{AppendError, Appended, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 pub use log::high_watermark::{Committed, Durable, NotDurable};
+pub use log::producer_state::admission::Admission;
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,

@@ -86,7 +86,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
@@ -108,7 +108,7 @@ use leader_epoch_cache::{EpochEndOffset, EpochEntry};
 use producer_state::ProducerStateEntry;
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};
-use writer::{Names, Writer};
+use writer::{CountedProducers, Names, Writer};
 
 pub use crate::segment::open_files::OpenFiles;
 pub use writer::Unwritable;
@@ -123,6 +123,8 @@ pub struct LogContext {
     pub sync_queue: SyncQueue,
     /// `producer.id.expiration.ms` when the logs are opened.
     pub producer_id_expiration_ms: i64,
+    /// The number of producer state entries in all logs, including those of other directories.
+    pub producer_count: Arc<AtomicUsize>,
 }
 
 impl LogContext {
@@ -229,6 +231,8 @@ impl Log {
         let end = End::of_segment(writer.next_offset, active.base_offset(), active.size());
         let start = segments.first().map_or(0, |segment| segment.base_offset());
         writer.producers.on_high_watermark(writer.high_watermark);
+        writer.counted_producers =
+            CountedProducers::new(&context.producer_count, writer.producers.len());
         let first_unstable = writer.first_unstable();
         Self {
             topic_partition,

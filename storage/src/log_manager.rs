@@ -48,7 +48,7 @@ mod truncate;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use protocol_codec::Uuid;
@@ -135,6 +135,7 @@ pub struct LogManager {
     dirs: Vec<ManagedDir>,
     logs: RwLock<Logs>,
     open_files: OpenFiles,
+    producer_count: Arc<AtomicUsize>,
     schedule: Mutex<TickSchedule>,
     producer_id_expiration_ms: AtomicI64,
     ticker: Mutex<Option<Ticker>>,
@@ -247,6 +248,11 @@ impl LogManager {
     /// The log of `partition`, if it is there and could be opened.
     pub fn get(&self, partition: &TopicPartition) -> Option<Arc<Log>> {
         self.logs.read().by_partition.get(partition).map(|entry| Arc::clone(&entry.log))
+    }
+
+    /// Returns the number of producer state entries in all logs. A producer counts once for each partition.
+    pub fn producer_count(&self) -> usize {
+        self.producer_count.load(Ordering::Relaxed)
     }
 
     /// The id of the topic that the log of `partition` belongs to, as far as it is known.

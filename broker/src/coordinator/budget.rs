@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use controller::fair_share::{FairShare, ShareExceeded};
 use parking_lot::Mutex;
 
+use super::producer_budget::ProducerBudget;
 use crate::security::Principal;
 
 /// The names of the pools in metrics and messages, in the order of [`Size::by_pool`].
@@ -102,6 +103,8 @@ pub struct PoolUsage {
 #[derive(Debug)]
 pub struct StateBudget {
     pools: Mutex<[FairShare<Owner>; 2]>,
+    /// A third pool of the same size as the other two.
+    pub producers: ProducerBudget,
     rejections: AtomicU64,
 }
 
@@ -115,7 +118,8 @@ impl StateBudget {
     /// Creates a budget with a limit in bytes for both pools together.
     pub fn new(limit: usize) -> Self {
         let pools = POOLS.map(|_| FairShare::new(limit / POOLS.len()));
-        Self { pools: Mutex::new(pools), rejections: AtomicU64::new(0) }
+        let producers = ProducerBudget::new(limit / POOLS.len());
+        Self { pools: Mutex::new(pools), producers, rejections: AtomicU64::new(0) }
     }
 
     /// Checks whether `owner` may hold `growth` more, and logs and counts a rejection. The state machines of different
@@ -134,10 +138,15 @@ impl StateBudget {
             });
         drop(pools);
         if let Err(error) = &checked {
-            self.rejections.fetch_add(1, Ordering::Relaxed);
+            self.count_rejection();
             tracing::warn!(principal = owner.as_ref().map(tracing::field::display), "{error}");
         }
         checked
+    }
+
+    /// Counts a request or a batch that was rejected because a pool is full.
+    pub fn count_rejection(&self) {
+        self.rejections.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the current use of each pool.
@@ -146,7 +155,7 @@ impl StateBudget {
         pools.into_iter().zip(POOLS).map(|((used, limit), pool)| PoolUsage { pool, used, limit })
     }
 
-    /// Returns how often [`check`](Self::check) has failed.
+    /// Returns the number of rejections in all pools.
     pub fn rejections(&self) -> u64 {
         self.rejections.load(Ordering::Relaxed)
     }

@@ -20,7 +20,9 @@ use protocol_codec::messages::produce::{
 use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, StrBytes};
-use storage::{AppendError, Appended, Log, Verification, VerificationGuard, together};
+use storage::{
+    Admission, AppendError, Appended, Log, ProducerBatch, Verification, VerificationGuard, together,
+};
 
 use self::acks::Acks;
 use self::check::{Checks, is_refused_unseen};
@@ -336,6 +338,22 @@ impl<'a> Produce<'a> {
         }
     }
 
+    /// Charges the state of a producer that `partition` does not know to the client's principal.
+    fn admit_new_producer(
+        &self,
+        partition: &Partition,
+        batch: &ProducerBatch,
+    ) -> Result<(), String> {
+        let (broker, connection) = (self.broker, &self.context.connection);
+        let charge = || {
+            let producers = broker.log_manager().producer_count();
+            broker.groups().config().budget.producers.try_charge(connection.principal(), producers)
+        };
+        let key = (partition.topic_id(), partition.topic_partition().partition);
+        let admitted = connection.rejected_batches.lock().admit(key, batch, charge);
+        admitted.map_err(|error| error.to_string())
+    }
+
     /// Appends a batch that was checked, and waits for it later.
     fn write(
         &mut self,
@@ -346,12 +364,20 @@ impl<'a> Produce<'a> {
         number: usize,
     ) -> Result<Written, Refusal> {
         let (acks, now_ms) = (self.acks.of_log(), self.checks.now_ms);
+        let admit_new = |first: &ProducerBatch| self.admit_new_producer(partition, first);
         let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
-            partition.append(log, batch, verification, leader_epoch, acks, now_ms)
+            let admission = Admission { verification, new_producer: Some(&admit_new) };
+            partition.append(log, batch, admission, leader_epoch, acks, now_ms)
         });
         let appended = match appended {
             Ok(appended) => appended,
             Err(AppendError::Unverified(guard)) => return Ok(Written::Not(guard)),
+            Err(ref error @ AppendError::NewProducer(_)) => {
+                self.broker.groups().config().budget.count_rejection();
+                tracing::warn!(principal = %self.context.connection.principal(), "{error}");
+                let refusal = Refusal::from(error.error_code()).with_message(error.to_string());
+                return Err(refusal.with_log_start(log));
+            }
             Err(error) => {
                 self.has_resigned |= matches!(error, AppendError::NotLeader { .. });
                 let refusal = append_refused(partition, &error);

@@ -15,8 +15,8 @@ use protocol_codec::Uuid;
 use protocol_codec::records::ValidatedBatch;
 use storage::fs::watch::IoMutex;
 use storage::{
-    AbortedTxn, AppendError, Appended, CommittedRead, EndTransaction, Log, LogConfig, ReadError,
-    RequiredAcks, Slices, TopicPartition, Verification,
+    AbortedTxn, Admission, AppendError, Appended, CommittedRead, EndTransaction, Log, LogConfig,
+    ReadError, RequiredAcks, Slices, TopicPartition,
 };
 use tokio::sync::Notify;
 
@@ -419,16 +419,16 @@ impl Partition {
     }
 
     /// Appends a batch to `log`, which is this partition's, and wakes who waits for data.
-    pub fn append(
+    pub fn append<'a>(
         &self,
         log: &Arc<Log>,
         batch: &ValidatedBatch,
-        verification: Verification,
+        admission: impl Into<Admission<'a>>,
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let appended = log.append_verified(batch, verification, leader_epoch, acks, now_ms)?;
+        let appended = log.append_verified(batch, admission, leader_epoch, acks, now_ms)?;
         self.waiters.wake_all();
         Ok(appended)
     }

@@ -17,6 +17,7 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
         dir: Arc::new(LogDir::new(dir)),
         sync_queue: SyncQueue::new(),
         producer_id_expiration_ms: 86_400_000,
+        producer_count: Arc::default(),
     };
     let partition = TopicPartition::new(name, 0);
     let path = dir.join(partition.dir_name());

@@ -19,7 +19,7 @@ use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve;
 use crate::files::partition_metadata;
 use crate::log::config::LogConfig;
-use crate::log::producer_state::admission::{Refused, admit};
+use crate::log::producer_state::admission::{Admission, Refused, admit};
 use crate::log::producer_state::verification::{Verification, VerificationGuard};
 use crate::log::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
 use crate::log::producer_state::{ProducerStateError, Verdict};
@@ -61,6 +61,9 @@ pub enum AppendError {
     /// transaction, while the guard holds.
     #[error("Record was not part of an ongoing transaction")]
     Unverified(VerificationGuard),
+    /// The error of [`Admission::new_producer`]. Kafka's NOT_ENOUGH_REPLICAS (19), which producers retry.
+    #[error("{0}")]
+    NewProducer(String),
     /// Kafka's MESSAGE_TOO_LARGE (10).
     #[error(
         "The record batch size is {size} bytes which exceeds the maximum configured value of {max}"
@@ -99,12 +102,12 @@ pub enum AppendError {
 }
 
 /// What there is to do beside writing the bytes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 struct Origin<'a> {
     appends: AppendOrigin,
     /// The batch is this marker.
     end: Option<&'a EndTransaction>,
-    verification: Verification,
+    admission: Admission<'a>,
 }
 
 impl Log {
@@ -124,15 +127,16 @@ impl Log {
 
     /// The same for a batch that may be part of a transaction: the first one here is taken only once the
     /// coordinator has said that it goes on; see [`AppendError::Unverified`].
-    pub fn append_verified(
+    pub fn append_verified<'a>(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
-        verification: Verification,
+        admission: impl Into<Admission<'a>>,
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let origin = Origin { appends: AppendOrigin::Client, end: None, verification };
+        let origin =
+            Origin { appends: AppendOrigin::Client, end: None, admission: admission.into() };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
@@ -145,8 +149,8 @@ impl Log {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let (appends, verification) = (AppendOrigin::Coordinator, Verification::Off);
-        let origin = Origin { appends, end: None, verification };
+        let (appends, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
+        let origin = Origin { appends, end: None, admission };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
@@ -158,8 +162,8 @@ impl Log {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let (appends, verification) = (AppendOrigin::Coordinator, Verification::Off);
-        let origin = Origin { appends, end: Some(end), verification };
+        let (appends, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
+        let origin = Origin { appends, end: Some(end), admission };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
@@ -346,6 +350,7 @@ impl From<Refused> for AppendError {
         match refused {
             Refused::Producer(error) => Self::Producer(error),
             Refused::Unverified(guard) => Self::Unverified(guard),
+            Refused::NewProducer(message) => Self::NewProducer(message),
         }
     }
 }
@@ -362,7 +367,7 @@ impl Writer {
             return Ok(None);
         }
         let (producers, verifications) = (&self.producers, &mut self.verifications);
-        match admit(producers, verifications, producer, origin.appends, origin.verification)? {
+        match admit(producers, verifications, producer, origin.appends, origin.admission)? {
             Verdict::Append => Ok(None),
             Verdict::Duplicate(original) => Ok(Some(original)),
         }

@@ -213,9 +213,16 @@ impl ProducerStateManager {
         if !batch.has_producer() || origin == AppendOrigin::Replication {
             return Ok(Verdict::Append);
         }
-        let Some(entry) = self.producers.get(&batch.producer_id) else {
-            return Ok(Verdict::Append);
-        };
+        let entry = self.entry(batch.producer_id);
+        entry.map_or(Ok(Verdict::Append), |entry| Self::check_known(entry, batch, origin))
+    }
+
+    /// Does the work of [`Self::check`] for a producer that has an entry.
+    fn check_known(
+        entry: &ProducerStateEntry,
+        batch: &ProducerBatch,
+        origin: AppendOrigin,
+    ) -> Result<Verdict, ProducerStateError> {
         if origin == AppendOrigin::Client
             && let Some(original) = entry.find_duplicate(batch)
         {
@@ -373,6 +380,8 @@ impl ProducerStateManager {
         self.producers.retain(|_, entry| {
             entry.last_data_offset() >= idle_below || !entry.is_expired(now_ms, expiration_ms)
         });
+        // The broker's limit counts entries, so the table must not keep the memory of removed ones.
+        self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
     }
 
     /// Forgets everybody: the log was truncated fully.

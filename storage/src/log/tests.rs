@@ -70,6 +70,7 @@ impl Disk {
             open_files: self.open_files.clone(),
             sync_queue: SyncQueue::new(),
             producer_id_expiration_ms: 1_000_000,
+            producer_count: Arc::default(),
         }
     }
 

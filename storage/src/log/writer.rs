@@ -3,6 +3,7 @@
 mod unsynced;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 
@@ -29,6 +30,7 @@ pub(super) struct Writer {
     /// See [`Log::high_watermark`].
     pub(super) high_watermark: i64,
     pub(super) producers: ProducerStateManager,
+    pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
     pub(super) epochs: LeaderEpochCache,
     /// Bytes of the active segment that are durable, in its file or in the journal. What comes
@@ -43,6 +45,35 @@ pub(super) struct Writer {
     pub(super) unsynced_commits: UnsyncedCommits,
     pub(super) unflushed: Unflushed,
     pub(super) phase: Phase,
+}
+
+/// One log's part of [`LogContext::producer_count`](super::LogContext::producer_count). It is updated whenever a
+/// [`WriterGuard`] is released, so it follows every change of the producer state.
+#[derive(Debug, Default)]
+pub(super) struct CountedProducers {
+    total: Arc<AtomicUsize>,
+    own: usize,
+}
+
+impl CountedProducers {
+    pub(super) fn new(total: &Arc<AtomicUsize>, own: usize) -> Self {
+        total.fetch_add(own, Ordering::Relaxed);
+        Self { total: Arc::clone(total), own }
+    }
+
+    fn set(&mut self, own: usize) {
+        if own != self.own {
+            // The addition wraps, so it also subtracts.
+            self.total.fetch_add(own.wrapping_sub(self.own), Ordering::Relaxed);
+            self.own = own;
+        }
+    }
+}
+
+impl Drop for CountedProducers {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 /// Whether the log is whole, and takes anything.
@@ -97,6 +128,8 @@ impl std::ops::DerefMut for WriterGuard<'_> {
 
 impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
+        let producers = self.writer.producers.len();
+        self.writer.counted_producers.set(producers);
         if std::thread::panicking() {
             self.log.fail("a panic while it was written to");
         }
@@ -190,6 +223,7 @@ impl Writer {
             committed: Committed::UpTo(next_offset),
             high_watermark: next_offset,
             producers: ProducerStateManager::new(),
+            counted_producers: CountedProducers::default(),
             verifications: Verifications::default(),
             epochs: LeaderEpochCache::new(),
             rolled: Rolled::default(),

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
@@ -49,11 +49,13 @@ impl LogManager {
         };
         let open_files = OpenFiles::new(config.open_files_max);
         let flush_timer = FlushTimer::default();
+        let producer_count = Arc::new(AtomicUsize::new(0));
         let mut dirs = Vec::new();
         let mut markers = Vec::new();
         for data_dir in data_dirs.log_dirs {
             markers.push(is_clean(&data_dir));
-            let dir = ManagedDir::new(&config, data_dir, &fs, &open_files, &flush_timer);
+            let dir =
+                ManagedDir::new(&config, data_dir, &fs, &open_files, &flush_timer, &producer_count);
             dirs.push(dir.map_err(OpenError::Thread)?);
         }
         let mut work = Vec::new();
@@ -90,6 +92,7 @@ impl LogManager {
             dirs,
             logs: RwLock::new(logs),
             open_files,
+            producer_count,
             ticker: Mutex::default(),
             cleaners: super::cleaning::Cleaners::new(),
             flush_timer,
@@ -111,6 +114,7 @@ impl ManagedDir {
         fs: &Arc<dyn Fs>,
         open_files: &OpenFiles,
         flush_timer: &FlushTimer,
+        producer_count: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
         let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
         let mut started = Started::default();
@@ -138,6 +142,7 @@ impl ManagedDir {
                 open_files: open_files.clone(),
                 sync_queue,
                 producer_id_expiration_ms: config.producer_id_expiration_ms,
+                producer_count: Arc::clone(producer_count),
             },
             directory_id: dir.directory_id,
             sync_threads: Mutex::new(Some(threads)),

@@ -63,14 +63,15 @@ pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
     groups::coordinated(out, name, active, loading);
     shares::sessions(out, broker.shares().sessions().len());
-    state_budget(&broker.groups().config().budget, out);
+    state_budget(&broker.groups().config().budget, broker.log_manager().producer_count(), out);
 }
 
-fn state_budget(budget: &StateBudget, out: &mut Exposition) {
-    for PoolUsage { pool, used, limit } in budget.usage() {
-        let help = "The estimated memory of the state of this broker's coordinators.";
+fn state_budget(budget: &StateBudget, producers: usize, out: &mut Exposition) {
+    for PoolUsage { pool, used, limit } in budget.usage().chain([budget.producers.usage(producers)])
+    {
+        let help = "The estimated memory of this broker's coordinator and producer state.";
         out.gauge("barnabas_state_bytes", help, &[("pool", pool)], used as f64);
-        let help = "The part of barnabas.state.max.bytes that belongs to a pool.";
+        let help = "The limit of a pool, which is half of barnabas.state.max.bytes.";
         out.gauge("barnabas_state_max_bytes", help, &[("pool", pool)], limit as f64);
     }
     let help = "Requests and assignments that were rejected because of barnabas.state.max.bytes.";

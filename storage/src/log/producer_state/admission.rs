@@ -1,14 +1,44 @@
 //! Whether a producer may write to a partition now, by what that knows of it and of its transaction.
 
+use std::fmt;
+
 use super::verification::{Verification, VerificationGuard, Verifications};
 use super::{AppendOrigin, ProducerBatch, ProducerStateError, ProducerStateManager, Verdict};
 
+/// Decides whether the batch of an unknown producer may create producer state. The error is a message for the client.
+/// It runs under the log's lock, so it must not block.
+pub type AdmitNewProducer<'a> = &'a dyn Fn(&ProducerBatch) -> Result<(), String>;
+
+/// The broker's part of the checks for a client's batch.
+#[derive(Clone, Copy)]
+pub struct Admission<'a> {
+    pub verification: Verification,
+    /// `None` admits every producer.
+    pub new_producer: Option<AdmitNewProducer<'a>>,
+}
+
+impl fmt::Debug for Admission<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admission")
+            .field("verification", &self.verification)
+            .finish_non_exhaustive()
+    }
+}
+
+impl From<Verification> for Admission<'_> {
+    fn from(verification: Verification) -> Self {
+        Self { verification, new_producer: None }
+    }
+}
+
 /// Why a batch is not taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
     Producer(ProducerStateError),
     /// It would begin a transaction of which its coordinator has to be asked first.
     Unverified(VerificationGuard),
+    /// The error of [`Admission::new_producer`].
+    NewProducer(String),
 }
 
 impl From<ProducerStateError> for Refused {
@@ -23,9 +53,11 @@ pub fn admit(
     verifications: &mut Verifications,
     batch: &ProducerBatch,
     origin: AppendOrigin,
-    verification: Verification,
+    Admission { verification, new_producer }: Admission<'_>,
 ) -> Result<Verdict, Refused> {
-    let checked = producers.check(batch, origin);
+    let entry = if batch.has_producer() { producers.entry(batch.producer_id) } else { None };
+    let check = |entry| ProducerStateManager::check_known(entry, batch, origin);
+    let checked = entry.map_or(Ok(Verdict::Append), check);
     match checked {
         Ok(Verdict::Duplicate(_)) => return Ok(checked?),
         // Who is fenced hears that first, for it can go on.
@@ -41,6 +73,9 @@ pub fn admit(
             return Err(Refused::Unverified(verifications.begin(batch)));
         }
         verifications.check_sequence(batch)?;
+    }
+    if let Some(admit_new) = new_producer.filter(|_| batch.has_producer() && entry.is_none()) {
+        admit_new(batch).map_err(Refused::NewProducer)?;
     }
     Ok(checked?)
 }

@@ -110,7 +110,7 @@ impl Verifications {
 }
 
 /// Whether a sequence comes after another one; 0 comes after `i32::MAX`.
-fn is_later(sequence: i32, than: i32) -> bool {
+pub fn is_later(sequence: i32, than: i32) -> bool {
     (1..1 << 30).contains(&super::decrement_sequence(sequence, than))
 }
 

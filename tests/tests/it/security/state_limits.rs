@@ -2,10 +2,11 @@
 //! share, and requests that add nothing succeed at the limit.
 
 use protocol_codec::messages::{
-    alter_share_group_offsets as alter, consumer_group_heartbeat, delete_groups, join_group,
-    leave_group, list_groups, offset_commit, share_group_heartbeat, streams_group_heartbeat,
-    sync_group,
+    alter_share_group_offsets as alter, consumer_group_heartbeat, delete_groups, delete_topics,
+    join_group, leave_group, list_groups, offset_commit, produce, share_group_heartbeat,
+    streams_group_heartbeat, sync_group,
 };
+use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, StrBytes};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
@@ -15,15 +16,16 @@ use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::secured::Secured;
 use tests::topics::create_topic;
-use tests::transactions::Producer;
+use tests::transactions::{Producer, produce_request};
 
 const LIMIT_KEY: &str = "barnabas.state.max.bytes";
 
-/// The bytes of each of the two pools. One principal gets 150,000 of them.
+/// The bytes of each pool. One principal gets 150,000 of them.
 const POOL_BYTES: usize = 200_000;
 
 const GROUP_FULL: i16 = ErrorCode::GroupMaxSizeReached.code();
 const COMMIT_TOO_LARGE: i16 = ErrorCode::InvalidCommitOffsetSize.code();
+const NOT_ENOUGH_REPLICAS: i16 = ErrorCode::NotEnoughReplicas.code();
 const POLICY_VIOLATION: i16 = ErrorCode::PolicyViolation.code();
 
 struct Setup {
@@ -186,6 +188,67 @@ fn open_transactions_are_limited_per_principal() {
     }
     assert!(eventually(|| (setup.used("active") == 0).then_some(())).is_some());
     assert_eq!(producers[count].add_partition(&mut alice, 3, "t"), 0);
+    broker.stop();
+}
+
+/// Produces one record to partition 0 as an idempotent producer, and returns the error code.
+fn produce(client: &mut Client, topic: &str, producer_id: i64, sequence: i32) -> i16 {
+    let batch = BatchBuilder::new().producer(producer_id, 0, sequence);
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let request = produce_request(batch, (topic, &[0]), &[(now_ms, vec![0])]);
+    let response = client.call(9, &produce::Request { acks: 1, ..request });
+    let partition = &response.responses[0].partition_responses[0];
+    let names_key = partition.error_message.as_ref().is_some_and(|text| text.contains(LIMIT_KEY));
+    assert_eq!(names_key, partition.error_code == NOT_ENOUGH_REPLICAS);
+    partition.error_code
+}
+
+#[test]
+fn producer_state_is_limited_per_principal() {
+    let mut setup = Setup::new();
+    // The pool holds 40 producers.
+    setup.node.set(LIMIT_KEY, "32000");
+    let (mut broker, mut alice, mut bob) = setup.start(1);
+    create_topic(&mut alice, "flood", 1, &[]);
+    assert_eq!(settled(|| produce(&mut alice, "t", 1_000, 0)), 0);
+    let count = fill(NOT_ENOUGH_REPLICAS, |n| produce(&mut alice, "flood", n as i64, 0));
+    assert_eq!((count, setup.used("producers")), (29, 30 * 400));
+    let _ = broker.process().wait_for_line("The limit for producer state is reached");
+    assert_eq!(value(&scrape(&setup.http), "barnabas_state_rejections_total"), Some(1.0));
+    assert_eq!(produce(&mut alice, "t", 1_000, 1), 0, "an existing producer continues");
+    assert_eq!(produce(&mut bob, "t", 2_000, 0), 0, "another principal has its own share");
+
+    // Producer 1,002 continues at sequence 7, as it would after its state has expired.
+    let rejected = [(1_001, 0), (1_002, 7)];
+    for (id, sequence) in rejected {
+        assert_eq!(produce(&mut alice, "t", id, sequence), NOT_ENOUGH_REPLICAS);
+    }
+    // This connection has more rejected batches than it can remember.
+    let mut overflowed = setup.connect("alice");
+    for id in 3_000..=3_300 {
+        assert_eq!(produce(&mut overflowed, "t", id, 0), NOT_ENOUGH_REPLICAS);
+    }
+    let delete = delete_topics::Request {
+        topic_names: vec!["flood".into()],
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    assert_eq!(alice.call(5, &delete).responses[0].error_code, 0);
+    assert!(eventually(|| (setup.used("producers") == 2 * 400).then_some(())).is_some());
+
+    // Memory is free again, but no batch may overtake a rejected one.
+    let retry_in_order = |client: &mut Client, (id, first): (i64, i32)| {
+        let codes = [first + 1, first, first + 1].map(|next| produce(client, "t", id, next));
+        assert_eq!(codes, [NOT_ENOUGH_REPLICAS, 0, 0]);
+    };
+    for batch in rejected {
+        retry_in_order(&mut alice, batch);
+    }
+    retry_in_order(&mut overflowed, (3_300, 0));
+
+    broker.kill();
+    let broker = setup.node.start();
+    assert_eq!(setup.used("producers"), 5 * 400, "recovered state counts");
     broker.stop();
 }
 
