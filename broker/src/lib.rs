@@ -28,6 +28,7 @@
 //! | [`run`] | one node from start to stop |
 //! | [`security`], [`quota`] | who may do what, and what it costs: asked by the wrapper |
 //! | [`fair_cache`] | a bounded cache that principals share fairly |
+//! | [`fair_pool`] | per-principal charges that are released on drop |
 //! | [`telemetry`] | metrics that clients push |
 //! | `java_text` | trimming with Java's semantics, for principal names and config values |
 //! | [`pattern`] | expressions that ids are to match, as Kafka reads them |
@@ -59,6 +60,7 @@ pub mod coordinator;
 pub mod dispatch;
 pub mod error_mapping;
 pub mod fair_cache;
+pub mod fair_pool;
 pub mod group;
 pub mod handlers;
 pub mod http;

@@ -7,12 +7,11 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
-use controller::fair_share::FairShare;
 use hyper::body::Body as _;
-use parking_lot::Mutex;
 
 use super::connections::CONNECTIONS_MAX;
 use super::error::ApiError;
+use crate::fair_pool::{Charge, FairPool};
 
 /// The largest body of an ordinary request. A large JWT or a PEM keystore fits.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
@@ -39,20 +38,12 @@ pub(super) struct Limits {
 #[derive(Debug)]
 pub(super) struct Pool {
     unit: &'static str,
-    shares: Mutex<FairShare<String>>,
-}
-
-/// A part of a [`Pool`], which is released on drop.
-#[derive(Debug)]
-pub(super) struct Permit<'a> {
-    pool: &'a Pool,
-    user: String,
-    amount: usize,
+    shares: FairPool<String>,
 }
 
 impl Limits {
     pub(super) fn new() -> Self {
-        let pool = |unit, limit| Pool { unit, shares: Mutex::new(FairShare::new(limit)) };
+        let pool = |unit, limit| Pool { unit, shares: FairPool::new(limit) };
         Self {
             requests: pool("requests", CONNECTIONS_MAX),
             large_bodies: pool("bytes of large request bodies", LARGE_BODIES_BYTES_MAX),
@@ -62,22 +53,14 @@ impl Limits {
 
 impl Pool {
     /// Takes `amount` units for `user`, or fails with status 429 if that exceeds the user's share.
-    pub(super) fn acquire(&self, user: &str, amount: usize) -> Result<Permit<'_>, ApiError> {
-        let user = user.to_owned();
-        self.shares.lock().try_charge(&user, amount).map_err(|exceeded| {
+    pub(super) fn acquire(&self, user: &str, amount: usize) -> Result<Charge<String>, ApiError> {
+        self.shares.try_charge(user.to_owned(), amount).map_err(|exceeded| {
             let message = format!(
                 "this user has {} {} in progress, and all users have {} of at most {}; retry later",
                 exceeded.held, self.unit, exceeded.total, exceeded.limit
             );
             ApiError::new(StatusCode::TOO_MANY_REQUESTS, message)
-        })?;
-        Ok(Permit { pool: self, user, amount })
-    }
-}
-
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        self.pool.shares.lock().release(&self.user, self.amount);
+        })
     }
 }
 

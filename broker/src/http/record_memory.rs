@@ -3,15 +3,12 @@
 //! A request holds a permit while it builds its response. The response is then charged to the user until it has been sent,
 //! so a client that reads slowly holds only its share of the memory and no permit.
 
-use std::sync::Arc;
-
 use axum::http::StatusCode;
 use bytes::Bytes;
-use controller::fair_share::FairShare;
-use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::error::ApiError;
+use crate::fair_pool::{Charge, FairPool};
 
 /// The number of requests that read records at the same time. Further requests wait.
 const CONCURRENT_REQUESTS: usize = 4;
@@ -24,19 +21,18 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 pub(super) struct RecordMemory {
     requests: Semaphore,
     /// The bytes of unsent responses per user. The user is `None` if the console requires no login.
-    responses: Mutex<FairShare<Option<String>>>,
+    responses: FairPool<Option<String>>,
 }
 
 /// A response body that releases its charge when it is dropped.
 struct ChargedBody {
     bytes: Bytes,
-    user: Option<String>,
-    memory: Arc<RecordMemory>,
+    _charge: Charge<Option<String>>,
 }
 
 impl RecordMemory {
     pub(super) fn new() -> Self {
-        let responses = Mutex::new(FairShare::new(RESPONSE_BYTES_MAX));
+        let responses = FairPool::new(RESPONSE_BYTES_MAX);
         Self { requests: Semaphore::new(CONCURRENT_REQUESTS), responses }
     }
 
@@ -49,29 +45,19 @@ impl RecordMemory {
     ///
     /// # Errors
     /// Returns status 503, which the console retries, if the user's share is exhausted.
-    pub(super) fn charge(
-        self: &Arc<Self>,
-        user: Option<String>,
-        bytes: Bytes,
-    ) -> Result<Bytes, ApiError> {
-        self.responses.lock().try_charge(&user, bytes.len()).map_err(|error| {
+    pub(super) fn charge(&self, user: Option<String>, bytes: Bytes) -> Result<Bytes, ApiError> {
+        let charge = self.responses.try_charge(user, bytes.len()).map_err(|error| {
             let message = format!(
                 "Too many responses with records are still being sent: {error}. Try again later."
             );
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
         })?;
-        Ok(Bytes::from_owner(ChargedBody { bytes, user, memory: self.clone() }))
+        Ok(Bytes::from_owner(ChargedBody { bytes, _charge: charge }))
     }
 }
 
 impl AsRef<[u8]> for ChargedBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl Drop for ChargedBody {
-    fn drop(&mut self) {
-        self.memory.responses.lock().release(&self.user, self.bytes.len());
     }
 }

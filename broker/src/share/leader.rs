@@ -18,7 +18,6 @@ pub use self::read::{Found, Wanted};
 use self::read::{Pace, Turn};
 use super::coordinator::event::{Question, Refusal};
 use super::key::ShareKey;
-use super::leader_memory::Charge;
 use super::partition::acknowledge::{Ack, AckError};
 use super::partition::{GivenUp, SharePartition};
 use super::persister;
@@ -27,8 +26,10 @@ use super::state::{KeptState, NO_OFFSET};
 use crate::blocking;
 use crate::broker::Broker;
 use crate::config::share_group::{OffsetReset, ShareGroupConfig};
+use crate::fair_pool::Charge;
 use crate::replication::Partition;
 use crate::replication::waiters::Waiters;
+use crate::security::Principal;
 
 /// What a client hears when its acknowledgement is written down.
 pub type Settled = oneshot::Receiver<Result<(), ErrorCode>>;
@@ -50,7 +51,7 @@ pub struct ShareLeader {
     turn: Turn,
     /// When the timer rings that is set for this partition.
     armed_ms: AtomicI64,
-    _charge: Charge,
+    _charge: Charge<Principal>,
 }
 
 #[derive(Debug)]
@@ -107,7 +108,7 @@ impl ShareLeader {
         epoch: i32,
         group: Arc<ShareGroupConfig>,
         before: Option<&Self>,
-        charge: Charge,
+        charge: Charge<Principal>,
     ) -> Self {
         Self {
             key,

@@ -1,0 +1,52 @@
+//! A [`FairShare`] that tasks use concurrently, with charges that are released on drop.
+
+use std::sync::Arc;
+
+use controller::fair_share::{FairShare, ShareExceeded};
+use parking_lot::Mutex;
+
+/// One limit that the owners `K` share fairly. The caller chooses the unit, which is usually bytes.
+#[derive(Clone, Debug)]
+pub struct FairPool<K>(Arc<Mutex<FairShare<K>>>);
+
+/// The part of a [`FairPool`] that one owner holds until this value is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Charge<K: Ord + Clone> {
+    pool: FairPool<K>,
+    owner: K,
+    amount: usize,
+}
+
+impl<K: Ord + Clone> FairPool<K> {
+    /// Creates an empty pool with a limit for all owners together.
+    pub fn new(limit: usize) -> Self {
+        Self(Arc::new(Mutex::new(FairShare::new(limit))))
+    }
+
+    /// Returns the amount that all owners hold.
+    pub fn total(&self) -> usize {
+        self.0.lock().total()
+    }
+
+    /// Charges `amount` to `owner` if it fits.
+    ///
+    /// # Errors
+    /// Returns [`ShareExceeded`] and charges nothing if `amount` exceeds the owner's share.
+    pub fn try_charge(&self, owner: K, amount: usize) -> Result<Charge<K>, ShareExceeded> {
+        self.0.lock().try_charge(&owner, amount)?;
+        Ok(Charge { pool: self.clone(), owner, amount })
+    }
+
+    /// Charges `amount` to `owner` even if it does not fit.
+    pub fn charge(&self, owner: K, amount: usize) -> Charge<K> {
+        self.0.lock().charge(&owner, amount);
+        Charge { pool: self.clone(), owner, amount }
+    }
+}
+
+impl<K: Ord + Clone> Drop for Charge<K> {
+    fn drop(&mut self) {
+        self.pool.0.lock().release(&self.owner, self.amount);
+    }
+}
