@@ -146,7 +146,7 @@ public final class Chains {
         features.put("ca-eku-other", c -> c.upper.set(EKU, false, sequence(oid("1.3.6.1.5.5.7.3.3"))));
         features.put("ca-rsa-1024", c -> c.ca.key = RSA_1024);
         features.put("ca-rsa-512", c -> c.ca.key = RSA_512);
-        features.put("ca-explicit-policy", c -> c.ca.set("2.5.29.36", false, sequence(der(0x80, new byte[1]))));
+        addExplicitPolicies(features);
         features.put("ca-maps-any-policy",
             c -> c.ca.set("2.5.29.33", false, sequence(sequence(oid(POLICIES + ".0"), oid("1.2.3.4")))));
         features.put("path-length-0", c -> c.upper.set(BASIC, true, sequence(TRUE, integer(0))));
@@ -174,6 +174,21 @@ public final class Chains {
         changes.put("critical-crl",
             cert -> cert.set("2.5.29.31", true, sequence(sequence(der(0xa0, der(0xa0, text(0x86, "http://a/b")))))));
         changes.forEach((name, change) -> features.put(prefix + name, c -> change.accept(isCa ? c.ca : c.leaf)));
+    }
+
+    private static void addExplicitPolicies(Map<String, Consumer<Chain>> features) {
+        byte[] own = sequence(sequence(oid("1.2.3.4"))), any = sequence(sequence(oid(POLICIES + ".0")));
+        Consumer<Chain> required = c -> c.ca.set("2.5.29.36", false, sequence(der(0x80, new byte[1])));
+        Consumer<Chain> met = required.andThen(c -> List.of(c.leaf, c.ca, c.upper).forEach(cert -> cert.set(POLICIES, false, own)));
+        Consumer<Chain> metByAny = met.andThen(c -> c.ca.set(POLICIES, false, any));
+        features.put("ca-explicit-policy", required);
+        features.put("policy-met", met);
+        features.put("policy-met-by-any", metByAny);
+        features.put("policy-any-inhibited", metByAny.andThen(c -> c.upper.set("2.5.29.54", false, integer(0))));
+        features.put("policy-missing-above", met.andThen(c -> c.upper.extensions.remove(POLICIES)));
+        features.put("policy-other", met.andThen(c -> c.leaf.set(POLICIES, false, sequence(sequence(oid("1.2.3.8"))))));
+        features.put("policy-mapped",
+            met.andThen(c -> c.ca.set("2.5.29.33", false, sequence(sequence(oid("1.2.3.4"), oid("1.2.3.7"))))));
     }
 
     private static void addNameConstraints(Map<String, Consumer<Chain>> features) {

@@ -69,7 +69,7 @@ pub(super) enum Unsupported {
     )]
     CriticalExtension(String),
     #[error(
-        "a certificate in the peer's chain requires an explicit policy or maps anyPolicy, which is not supported; \
+        "a certificate in the peer's chain maps anyPolicy, or requires a policy that not all certificates have; \
          if it is a CA certificate, add it to the truststore"
     )]
     PolicyConstraints,

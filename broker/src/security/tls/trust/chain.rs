@@ -1,8 +1,8 @@
 //! The fallback validator for chains that Java accepts and that webpki rejects because of a [`LegacyFeature`].
 //!
 //! It accepts no chain without such a feature. The caller has applied `rules.rs` to every certificate. This file repeats
-//! webpki's part: signatures, validity periods, path lengths and the extended key usage of CAs. It does not implement name
-//! constraints, so it rejects every chain that has them.
+//! webpki's part: signatures, validity periods and path lengths. It does not implement name constraints, so it rejects
+//! every chain that has them.
 
 use std::fmt;
 
@@ -28,12 +28,15 @@ pub(super) enum LegacyFeature {
     Sha1Signature,
     CriticalPolicies,
     AnyExtendedKeyUsage,
+    /// RFC 5280 defines the extended key usage for leaves only, and Java ignores it in a CA certificate.
+    CaExtendedKeyUsage,
 }
 
 impl LegacyFeature {
     fn of(certificate: &X509Certificate<'_>, peer: PeerRole, is_leaf: bool) -> Option<Self> {
         let policies = certificate.get_extension_unique(&OID_X509_EXT_CERTIFICATE_POLICIES);
         let usage = certificate.extended_key_usage().ok().flatten();
+        let omits_role = usage.is_some_and(|usage| !rules::lists_role(usage.value, peer));
         if is_leaf && certificate.version() == X509Version::V1 {
             Some(Self::Version1)
         } else if is_leaf && certificate.is_ca() {
@@ -42,10 +45,11 @@ impl LegacyFeature {
             Some(Self::Sha1Signature)
         } else if policies.ok().flatten().is_some_and(|policies| policies.critical) {
             Some(Self::CriticalPolicies)
-        } else if usage
-            .is_some_and(|usage| usage.value.any && !rules::lists_role(usage.value, peer))
-        {
+        } else if omits_role && is_leaf {
+            // `rules::check_leaf` has rejected a leaf that lacks anyExtendedKeyUsage too.
             Some(Self::AnyExtendedKeyUsage)
+        } else if omits_role {
+            Some(Self::CaExtendedKeyUsage)
         } else {
             None
         }
@@ -60,6 +64,7 @@ impl fmt::Display for LegacyFeature {
             Self::Sha1Signature => "a SHA-1 signature",
             Self::CriticalPolicies => "critical certificate policies",
             Self::AnyExtendedKeyUsage => "anyExtendedKeyUsage instead of clientAuth or serverAuth",
+            Self::CaExtendedKeyUsage => "a CA whose extended key usage omits the peer's TLS role",
         })
     }
 }
@@ -80,7 +85,6 @@ pub(super) fn validate_legacy(
     let (mut link, mut feature) = (leaf, None);
     for below in 0..=INTERMEDIATES_MAX {
         in_time(link, now)?;
-        rules::check_extended_key_usage(peer, link)?;
         feature = feature.or(LegacyFeature::of(link, peer, below == 0));
         let issuer = link.issuer().as_raw();
         let named = anchors.iter().filter(|one| one.is_authority && one.subject == issuer);

@@ -18,6 +18,9 @@ use crate::security::tls::unsupported::{self, Unsupported};
 /// The DER content of the object identifier of anyPolicy, 2.5.29.32.0.
 const ANY_POLICY: &[u8] = &[0x55, 0x1d, 0x20, 0x00];
 
+/// The number of the leaf's policies that are compared with those of the CAs. The peer chooses how many there are.
+const LEAF_POLICIES_MAX: usize = 32;
+
 /// Parses a certificate.
 ///
 /// # Errors
@@ -35,6 +38,9 @@ pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'
 /// Returns an error if an extension is not supported, or if it does not allow the peer's role.
 pub(super) fn check_leaf(peer: PeerRole, leaf: &X509Certificate<'_>) -> Result<(), Error> {
     check_extensions(leaf)?;
+    if requires_explicit_policy(leaf) {
+        return Err(Unsupported::PolicyConstraints.into());
+    }
     check_extended_key_usage(peer, leaf)?;
     let key_usage = leaf.key_usage().map_err(|_| CertificateError::BadEncoding)?;
     if key_usage.is_some_and(|usage| !usage.value.digital_signature()) {
@@ -67,11 +73,67 @@ pub(super) fn usable_intermediates<'a>(
                 issued.push(ca);
             }
             // A root that the peer sends is either in the truststore or unknown. Its content does not matter.
-            Err(_) if ca.subject().as_raw() == ca.issuer().as_raw() => {}
+            Err(_) if is_self_issued(&ca) => {}
             Err(error) => reason = reason.or(Some(error)),
         }
     }
-    (usable, reason)
+    if !issued.iter().any(requires_explicit_policy) {
+        return (usable, reason);
+    }
+    // Every path through the remaining CAs either has a common policy or does not require one.
+    let allows_any = !issued.iter().any(inhibits_any_policy);
+    let common = policies(leaf).into_iter().take(LEAF_POLICIES_MAX).find(|policy| {
+        issued.iter().all(|ca| is_self_issued(ca) || passes_policy(ca, policy, allows_any))
+    });
+    let remaining = usable.into_iter().zip(&issued).filter(|(_, ca)| match common {
+        Some(policy) => passes_policy(ca, policy, allows_any),
+        None => !requires_explicit_policy(ca),
+    });
+    let remaining: Vec<_> = remaining.map(|(der, _)| der).collect();
+    if common.is_none() {
+        reason = reason.or(Some(Unsupported::PolicyConstraints.into()));
+    }
+    (remaining, reason)
+}
+
+fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    certificate.subject().as_raw() == certificate.issuer().as_raw()
+}
+
+fn inhibits_any_policy(ca: &X509Certificate<'_>) -> bool {
+    let mut extensions = ca.extensions().iter();
+    extensions.any(|extension| {
+        matches!(extension.parsed_extension(), ParsedExtension::InhibitAnyPolicy(_))
+    })
+}
+
+fn requires_explicit_policy(certificate: &X509Certificate<'_>) -> bool {
+    certificate.extensions().iter().any(|extension| {
+        matches!(extension.parsed_extension(), ParsedExtension::PolicyConstraints(constraints)
+            if constraints.require_explicit_policy.is_some())
+    })
+}
+
+/// Returns the DER content of the identifier of each certificate policy.
+fn policies<'a>(certificate: &'a X509Certificate<'_>) -> Vec<&'a [u8]> {
+    for extension in certificate.extensions() {
+        if let ParsedExtension::CertificatePolicies(policies) = extension.parsed_extension() {
+            return policies.iter().map(|policy| policy.policy_id.as_bytes()).collect();
+        }
+    }
+    Vec::new()
+}
+
+/// Returns whether `policy` is valid below `ca` if it is valid above it (RFC 5280, sections 6.1.3 and 6.1.4).
+///
+/// This is stricter than the RFC, because it follows no policy mappings and counts no certificates to skip.
+fn passes_policy(ca: &X509Certificate<'_>, policy: &[u8], allows_any: bool) -> bool {
+    let is_mapped = ca.extensions().iter().any(|extension| {
+        matches!(extension.parsed_extension(), ParsedExtension::PolicyMappings(mappings)
+            if mappings.mappings.iter().any(|mapping| mapping.issuer_domain_policy.as_bytes() == policy))
+    });
+    let covers = |own: &[u8]| if own == ANY_POLICY { allows_any } else { own == policy };
+    !is_mapped && policies(ca).into_iter().any(covers)
 }
 
 fn check_intermediate(
@@ -105,7 +167,7 @@ pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
 ///
 /// # Errors
 /// Returns `InvalidPurpose` if it does not.
-pub(super) fn check_extended_key_usage(
+fn check_extended_key_usage(
     peer: PeerRole,
     certificate: &X509Certificate<'_>,
 ) -> Result<(), Error> {
@@ -139,12 +201,6 @@ fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Error> {
 
 fn check_extension(extension: &X509Extension<'_>) -> Result<(), Unsupported> {
     match extension.parsed_extension() {
-        // The policies of a chain are not compared, so a CA that requires a common policy cannot be satisfied.
-        ParsedExtension::PolicyConstraints(constraints)
-            if constraints.require_explicit_policy.is_some() =>
-        {
-            Err(Unsupported::PolicyConstraints)
-        }
         // RFC 5280, section 6.1.4 (a).
         ParsedExtension::PolicyMappings(mappings)
             if mappings.mappings.iter().any(|mapping| {
