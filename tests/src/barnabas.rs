@@ -16,6 +16,7 @@ pub struct Node {
     address: String,
     properties: Vec<(String, String)>,
     runner: Vec<String>,
+    binary: Option<PathBuf>,
 }
 
 /// A running broker.
@@ -33,7 +34,14 @@ impl Node {
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
         let data = directory.path().join("data");
         let address = format!("127.0.0.1:{}", free_port());
-        let node = Self { directory, data, address, properties: Vec::new(), runner: Vec::new() };
+        let node = Self {
+            directory,
+            data,
+            address,
+            properties: Vec::new(),
+            runner: Vec::new(),
+            binary: None,
+        };
         node.with("group.initial.rebalance.delay.ms", "0")
             .with("group.streams.initial.rebalance.delay.ms", "0")
     }
@@ -109,13 +117,20 @@ impl Node {
         broker
     }
 
+    /// Runs `binary` instead of the broker that was built with this test.
+    #[must_use]
+    pub fn with_binary(mut self, binary: &Path) -> Self {
+        self.binary = Some(binary.canonicalize().expect("the broker binary exists"));
+        self
+    }
+
     /// Starts the broker without waiting: for starts that are expected to fail.
     #[must_use]
     pub fn launch(&self) -> Barnabas {
         let file = self.properties_file();
         std::fs::write(&file, self.server_properties())
             .expect("the temporary directory is writable");
-        let binary = barnabas_binary();
+        let binary = self.binary.clone().unwrap_or_else(barnabas_binary);
         let mut command = match self.runner.split_first() {
             None => Command::new(binary),
             Some((runner, words)) => {
