@@ -23,6 +23,7 @@ pub mod open_connections;
 pub mod output;
 pub mod pace;
 pub mod pending;
+mod per_principal;
 pub mod processing;
 pub mod rlimit;
 pub mod strangers;

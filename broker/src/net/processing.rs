@@ -8,21 +8,18 @@
 //! deadlock, because every request acquires its permits in the same order, requests between nodes acquire none, and a
 //! holder that waits for its client gives way when another request [needs the memory](ProcessingBudget::blocks_others).
 
-use std::collections::HashMap;
-use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::{UNIT_BYTES, Waiting, units};
+use super::per_principal::PerPrincipal;
 use crate::context::{ConnectionInfo, RequestContext};
 use crate::metrics::Exposition;
-use crate::security::Principal;
 
 /// The number of listings (see [`Demand::is_listing`]) that one principal may run at a time.
 const LISTINGS_PER_SHARE: usize = 8;
@@ -40,13 +37,10 @@ pub struct ProcessingBudget {
     share_units: u32,
     /// Admits one request at a time that costs more than a share.
     oversized: Arc<Semaphore>,
-    shares: Mutex<HashMap<Owner, Weak<Pool>>>,
+    shares: PerPrincipal<Pool>,
     delayed: AtomicU64,
     rejected: AtomicU64,
 }
-
-/// A principal, with the client's address if the principal is anonymous.
-type Owner = (Principal, Option<IpAddr>);
 
 /// The total budget, or one principal's share of it.
 #[derive(Debug)]
@@ -97,7 +91,7 @@ impl ProcessingBudget {
             total: Pool::new(2 * share_units as usize, 2 * LISTINGS_PER_SHARE),
             share_units,
             oversized: Arc::new(Semaphore::new(1)),
-            shares: Mutex::default(),
+            shares: PerPrincipal::new(),
             delayed: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
         }
@@ -218,19 +212,7 @@ impl ProcessingBudget {
 
     /// Returns the share of the connection's principal. A share exists while a charge refers to it.
     fn share(&self, connection: &ConnectionInfo) -> Arc<Pool> {
-        let principal = connection.principal();
-        let address = (*principal == Principal::anonymous()).then(|| connection.peer.ip());
-        let owner = (principal.clone(), address);
-        let mut shares = self.shares.lock();
-        if let Some(share) = shares.get(&owner).and_then(Weak::upgrade) {
-            return share;
-        }
-        if shares.len() == shares.capacity() {
-            shares.retain(|_, share| share.strong_count() > 0);
-        }
-        let share = Arc::new(Pool::new(self.share_units as usize, LISTINGS_PER_SHARE));
-        shares.insert(owner, Arc::downgrade(&share));
-        share
+        self.shares.get(connection, || Pool::new(self.share_units as usize, LISTINGS_PER_SHARE))
     }
 }
 
