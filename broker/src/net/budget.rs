@@ -4,8 +4,11 @@
 //! `queued.max.request.bytes`). Half of it is for the buffers that small requests come in, so that
 //! large ones never keep them out; the other half is for large frames, as their bytes come. A
 //! connection that finds no room does not read its socket until some is given back, so that TCP slows
-//! the clients down and nothing is refused. One large frame at a time may go beyond the room, so that
+//! the clients down and nothing is refused. A large frame may go beyond the room, so that
 //! frames that have come in part do not wait for each other for ever.
+//!
+//! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`], which limits
+//! one principal to three quarters of the room and to one of the two frames that may exceed it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +16,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::buffers::SMALL_BUFFER_BYTES;
+use super::per_principal::PerPrincipal;
+use crate::context::ConnectionInfo;
 
 /// The unit of account of large frames.
 pub(super) const UNIT_BYTES: usize = 1024;
@@ -25,6 +30,9 @@ const BUDGET_BYTES_MIN: u64 = 16 << 20;
 /// room is left.
 const FREE_ROOM_DIVISOR: usize = 64;
 
+/// The number of frames, from different principals, that may exceed the room at the same time.
+const FRAMES_BEYOND_ROOM: usize = 2;
+
 /// Memory for requests, shared by all connections.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
@@ -32,10 +40,28 @@ pub struct MemoryBudget {
     buffers_max: usize,
     room: Arc<Semaphore>,
     room_units: u32,
-    /// For the one frame that may go beyond the room.
+    /// One permit for each frame that may exceed the room.
     beyond: Arc<Semaphore>,
     /// How many connections wait for any of it.
     waiting: Arc<AtomicUsize>,
+    /// The part of the room that this handle may use.
+    share: Arc<Share>,
+    shares: Arc<PerPrincipal<Share>>,
+}
+
+/// The limits of one principal. Its permits are acquired before those of the whole budget, so that the principal's waiting
+/// frames queue behind each other and not in front of other principals' frames.
+#[derive(Debug)]
+struct Share {
+    room: Arc<Semaphore>,
+    beyond: Arc<Semaphore>,
+}
+
+impl Share {
+    fn new(room_units: u32) -> Self {
+        let room = Arc::new(Semaphore::new(room_units as usize));
+        Self { room, beyond: Arc::new(Semaphore::new(1)) }
+    }
 }
 
 /// One who waits for memory, counted while it does.
@@ -44,7 +70,9 @@ pub(super) struct Waiting<'a>(&'a AtomicUsize);
 /// Room for a large frame or a part of it; given back on drop.
 #[derive(Debug)]
 pub struct Reservation {
-    _permit: OwnedSemaphorePermit,
+    _permits: [OwnedSemaphorePermit; 2],
+    /// Keeps the share in use, so that a principal does not get a new one by reconnecting.
+    _share: Arc<Share>,
     /// The frame needs no more, whatever its size.
     pub is_beyond: bool,
 }
@@ -60,9 +88,18 @@ impl MemoryBudget {
             buffers_max,
             room: Arc::new(Semaphore::new(room_units as usize)),
             room_units,
-            beyond: Arc::new(Semaphore::new(1)),
+            beyond: Arc::new(Semaphore::new(FRAMES_BEYOND_ROOM)),
             waiting: Arc::default(),
+            share: Arc::new(Share::new(room_units)),
+            shares: Arc::new(PerPrincipal::new()),
         }
+    }
+
+    /// Returns a handle to this budget that is limited to the share of the connection's current principal.
+    #[must_use]
+    pub fn share_of(&self, connection: &ConnectionInfo) -> Self {
+        let share = self.shares.get(connection, || Share::new(self.room_units / 4 * 3));
+        Self { share, ..self.clone() }
     }
 
     /// A quarter of what this process may use.
@@ -122,12 +159,12 @@ impl MemoryBudget {
     /// Waits for room, or until this frame is the one that may go beyond it.
     pub async fn reserve(&self, bytes: usize) -> Reservation {
         let _waiting = Waiting::new(&self.waiting);
-        let room = self.room.clone().acquire_many_owned(units(bytes));
-        let beyond = self.beyond.clone().acquire_owned();
+        let room = acquire_both(&self.share.room, &self.room, units(bytes));
+        let beyond = acquire_both(&self.share.beyond, &self.beyond, 1);
         tokio::select! {
             biased;
-            Ok(permit) = room => Reservation { _permit: permit, is_beyond: false },
-            Ok(permit) = beyond => Reservation { _permit: permit, is_beyond: true },
+            Some(permits) = room => self.reservation(permits, false),
+            Some(permits) = beyond => self.reservation(permits, true),
             // The semaphores are never closed.
             else => std::future::pending().await,
         }
@@ -135,9 +172,25 @@ impl MemoryBudget {
 
     /// Room, if there is enough now.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let permit = self.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
-        Some(Reservation { _permit: permit, is_beyond: false })
+        let share = self.share.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        let total = self.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        Some(self.reservation([share, total], false))
     }
+
+    fn reservation(&self, permits: [OwnedSemaphorePermit; 2], is_beyond: bool) -> Reservation {
+        Reservation { _permits: permits, _share: self.share.clone(), is_beyond }
+    }
+}
+
+/// Acquires `count` permits from `share` and then from `total`. Returns `None` if a semaphore is closed.
+async fn acquire_both(
+    share: &Arc<Semaphore>,
+    total: &Arc<Semaphore>,
+    count: u32,
+) -> Option<[OwnedSemaphorePermit; 2]> {
+    let share = share.clone().acquire_many_owned(count).await.ok()?;
+    let total = total.clone().acquire_many_owned(count).await.ok()?;
+    Some([share, total])
 }
 
 impl<'a> Waiting<'a> {

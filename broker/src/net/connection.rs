@@ -121,7 +121,7 @@ pub async fn serve(
         broker,
         info: &info,
         permit,
-        input: Input::new(net.pool.clone(), budget.clone(), frame_bytes_max),
+        input: Input::new(net.pool.clone(), budget.share_of(&info), frame_bytes_max),
         output: Output::default(),
         pending: Pending::new(&net.waiting, &info, broker),
         is_blocked: false,
@@ -239,7 +239,7 @@ impl Connection<'_> {
                 self.stranger = None;
                 self.permit.known();
                 let frame_bytes_max = self.net.settings().frame_bytes_max;
-                self.input.set_limits(self.net.budget.clone(), frame_bytes_max);
+                self.input.set_limits(self.net.budget.share_of(self.info), frame_bytes_max);
             }
             if self.output.bytes() > OUTPUT_BYTES_MAX || self.turn == 0 {
                 return Ok(true);

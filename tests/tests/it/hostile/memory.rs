@@ -1,8 +1,12 @@
 //! What attacks on the memory for requests cost others: nothing that they would notice.
 
 use std::io::Write;
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
 use tests::barnabas::{Barnabas, Node};
+use tests::client::Client;
 
 use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
 
@@ -79,5 +83,35 @@ fn frames_that_stand_still_give_way_to_those_that_go_on() {
         }
     }
     drop(held);
+    broker.stop();
+}
+
+/// Anonymous clients have one share per IP address, so the second client stands for another principal.
+#[test]
+fn slow_uploads_do_not_block_large_requests_from_another_principal() {
+    let node = Node::new().with("queued.max.request.bytes", "104857600");
+    let mut broker = node.start();
+    // The broker can only read this much by letting the frame exceed the budget.
+    let mut slow = connect(&broker);
+    slow.write_all(&beginning(80 << 20)).expect("the broker reads");
+    let (stop, stopped) = mpsc::channel::<()>();
+    let uploader = std::thread::spawn(move || {
+        // This rate is above the broker's minimum, and the frame would last for minutes.
+        while stopped.recv_timeout(Duration::from_millis(200)) == Err(RecvTimeoutError::Timeout)
+            && slow.write_all(&[0; 16 << 10]).is_ok()
+        {}
+    });
+    // The second frame takes the remaining memory and then queues for more.
+    let mut queued = connect(&broker);
+    queued.set_write_timeout(Some(Duration::from_secs(1))).expect("a positive time");
+    let _ = queued.write_all(&beginning(80 << 20));
+
+    let mut other = Client::connect_from(Ipv4Addr::new(127, 0, 0, 2), &broker.bootstrap());
+    other.send_bare(&frame(18, 0, &vec![0; 1 << 20])[4..]);
+    assert!(other.receive_bare().is_some(), "the broker closed the connection");
+    let output = broker.process().output();
+    assert!(!output.contains(OVERDUE), "the request waited until an upload timed out");
+    drop((stop, queued));
+    uploader.join().expect("the uploader does not panic");
     broker.stop();
 }
