@@ -184,7 +184,8 @@ public final class Chains {
         features.put("ca-explicit-policy", required);
         features.put("policy-met", met);
         features.put("policy-met-by-any", metByAny);
-        features.put("policy-any-inhibited", metByAny.andThen(c -> c.upper.set("2.5.29.54", false, integer(0))));
+        features.put("policy-any-inhibited", metByAny.andThen(c -> c.upper.set("2.5.29.54", true, integer(0))));
+        features.put("policy-any-inhibited-noncritical", metByAny.andThen(c -> c.upper.set("2.5.29.54", false, integer(0))));
         features.put("policy-missing-above", met.andThen(c -> c.upper.extensions.remove(POLICIES)));
         features.put("policy-other", met.andThen(c -> c.leaf.set(POLICIES, false, sequence(sequence(oid("1.2.3.8"))))));
         features.put("policy-mapped",

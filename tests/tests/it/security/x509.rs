@@ -34,9 +34,10 @@ const LEGACY: [&str; 8] = [
 ];
 
 /// The features that Barnabas may reject although Java accepts them. docs/SECURITY.md lists them.
-const STRICTER: [&str; 7] = [
+const STRICTER: [&str; 8] = [
     "ca-rsa-1024",
     "ca-maps-any-policy",
+    "policy-any-inhibited",
     "root-names-other",
     "wildcard-cn",
     "sha224",

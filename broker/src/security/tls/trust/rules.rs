@@ -81,12 +81,12 @@ pub(super) fn usable_intermediates<'a>(
         return (usable, reason);
     }
     // Every path through the remaining CAs either has a common policy or does not require one.
-    let allows_any = !issued.iter().any(inhibits_any_policy);
-    let common = policies(leaf).into_iter().take(LEAF_POLICIES_MAX).find(|policy| {
-        issued.iter().all(|ca| is_self_issued(ca) || passes_policy(ca, policy, allows_any))
-    });
+    let common = policies(leaf)
+        .into_iter()
+        .take(LEAF_POLICIES_MAX)
+        .find(|policy| issued.iter().all(|ca| is_self_issued(ca) || passes_policy(ca, policy)));
     let remaining = usable.into_iter().zip(&issued).filter(|(_, ca)| match common {
-        Some(policy) => passes_policy(ca, policy, allows_any),
+        Some(policy) => passes_policy(ca, policy),
         None => !requires_explicit_policy(ca),
     });
     let remaining: Vec<_> = remaining.map(|(der, _)| der).collect();
@@ -98,13 +98,6 @@ pub(super) fn usable_intermediates<'a>(
 
 fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
     certificate.subject().as_raw() == certificate.issuer().as_raw()
-}
-
-fn inhibits_any_policy(ca: &X509Certificate<'_>) -> bool {
-    let mut extensions = ca.extensions().iter();
-    extensions.any(|extension| {
-        matches!(extension.parsed_extension(), ParsedExtension::InhibitAnyPolicy(_))
-    })
 }
 
 fn requires_explicit_policy(certificate: &X509Certificate<'_>) -> bool {
@@ -126,13 +119,14 @@ fn policies<'a>(certificate: &'a X509Certificate<'_>) -> Vec<&'a [u8]> {
 
 /// Returns whether `policy` is valid below `ca` if it is valid above it (RFC 5280, sections 6.1.3 and 6.1.4).
 ///
-/// This is stricter than the RFC, because it follows no policy mappings and counts no certificates to skip.
-fn passes_policy(ca: &X509Certificate<'_>, policy: &[u8], allows_any: bool) -> bool {
+/// This is stricter than Java, because it does not follow policy mappings.
+/// Java ignores inhibitAnyPolicy unless it is critical, and [`check_extension`] rejects it in that case.
+fn passes_policy(ca: &X509Certificate<'_>, policy: &[u8]) -> bool {
     let is_mapped = ca.extensions().iter().any(|extension| {
         matches!(extension.parsed_extension(), ParsedExtension::PolicyMappings(mappings)
             if mappings.mappings.iter().any(|mapping| mapping.issuer_domain_policy.as_bytes() == policy))
     });
-    let covers = |own: &[u8]| if own == ANY_POLICY { allows_any } else { own == policy };
+    let covers = |own: &[u8]| own == ANY_POLICY || own == policy;
     !is_mapped && policies(ca).into_iter().any(covers)
 }
 
