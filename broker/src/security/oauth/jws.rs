@@ -18,6 +18,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_allow_trailing_bits(true),
 );
 
+/// The limit for the JSON values in the header or the claims. Parsing happens before authentication, and a value can take a
+/// hundred times its size in memory. Identity providers put at most a few hundred groups into a token.
+const JSON_VALUES_MAX: usize = 10_000;
+
 /// A token that nobody has verified yet.
 #[derive(Debug)]
 pub struct Jws<'a> {
@@ -36,6 +40,10 @@ pub enum NoJws {
     Base64,
     #[error("a part of it is no JSON object")]
     Json,
+    #[error(
+        "its header or claims have more than {JSON_VALUES_MAX} JSON values; issue a token with fewer claims"
+    )]
+    TooManyValues,
 }
 
 impl<'a> Jws<'a> {
@@ -47,10 +55,9 @@ impl<'a> Jws<'a> {
         if claims.contains('.') {
             return Err(NoJws::Parts);
         }
-        let object = |part| serde_json::from_slice(&decode(part)?).map_err(|_| NoJws::Json);
         Ok(Self {
-            header: object(header)?,
-            claims: object(claims)?,
+            header: parse_object(header)?,
+            claims: parse_object(claims)?,
             signed,
             signature: decode(signature)?,
         })
@@ -68,10 +75,34 @@ impl<'a> Jws<'a> {
     }
 }
 
+fn parse_object(part: &str) -> Result<Object, NoJws> {
+    let json = decode(part)?;
+    // This also counts punctuation inside strings, so it is an upper bound.
+    if json.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX {
+        return Err(NoJws::TooManyValues);
+    }
+    serde_json::from_slice(&json).map_err(|_| NoJws::Json)
+}
+
 /// Bytes of a token or of a key.
 ///
 /// # Errors
 /// [`NoJws::Base64`].
 pub fn decode(text: &str) -> Result<Vec<u8>, NoJws> {
     BASE64.decode(text).map_err(|_| NoJws::Base64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_with_too_many_values_is_rejected_before_it_is_parsed() {
+        let token = |groups: usize| {
+            let claims = serde_json::json!({ "groups": vec!["group"; groups] }).to_string();
+            format!("{}.{}.", BASE64.encode("{}"), BASE64.encode(claims))
+        };
+        assert!(Jws::parse(&token(JSON_VALUES_MAX / 2)).is_ok());
+        assert_eq!(Jws::parse(&token(JSON_VALUES_MAX)).unwrap_err(), NoJws::TooManyValues);
+    }
 }
