@@ -62,9 +62,8 @@ fn a_group_stays_when_its_only_member_has_gone() {
             ..Default::default()
         };
         let _ = session.ask(4, &beat);
+        // Only the error is compared: Kafka creates this group and Barnabas does not (see `security::state_limits`).
         let _ = session.ask(5, &join_request("describe-refused", "", &[]));
-        until_known(session, "describe-refused");
-        let _ = session.ask(6, &describe("describe-refused"));
     });
 }
 
