@@ -71,7 +71,12 @@ async function main() {
     await transaction[decide]()
   }
   await writer.disconnect()
-  console.log('committed:', (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0].partitions)
+  // Kafka acknowledges the commit before it writes the markers, and kafkajs does not request stable offsets.
+  let committed
+  do {
+    committed = (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0].partitions
+  } while (committed[0].offset === `${codecs.length}`)
+  console.log('committed:', committed)
   // What the group has not read yet: the second letter, and the one that is committed.
   await read(topic, topic)
 
