@@ -1,5 +1,6 @@
 //! No batch opens a transaction that its coordinator does not know of, or that has ended (KIP-890).
 
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
@@ -35,9 +36,18 @@ fn send(session: &mut Session, what: &str, version: i16, request: &produce::Requ
     let answer = eventually(|| {
         let mut answer = session.client.call(version, request);
         let partition = answer.responses.remove(0).partition_responses.remove(0);
-        Some(partition).filter(|partition| !is_passing(partition.error_code))
+        Some(partition).filter(|partition| {
+            !is_passing(partition.error_code)
+                && !is_for_another_version(partition.error_code, version)
+        })
     });
     session.note(&format!("{what}, Produce {version}"), &answer);
+}
+
+/// Kafka batches the verifications of concurrent producers and maps their errors for the Produce version of the first one.
+/// Another test on the shared Kafka can therefore cause TRANSACTION_ABORTABLE in a version that does not have it.
+fn is_for_another_version(error_code: i16, version: i16) -> bool {
+    version < 11 && error_code == ErrorCode::TransactionAbortable.code()
 }
 
 fn add(session: &mut Session, producer: &Producer, topic: &str, partition: i32) {
