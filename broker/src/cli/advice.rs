@@ -43,6 +43,12 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
             "only controllers speak there: name the port of a broker's other listener"
         }
         ClusterError::Unsupported { .. } => "it is too old for this command",
+        // The producer state limit uses this error code too, and the broker's message already states the fix.
+        ClusterError::Refused { code: ErrorCode::NotEnoughReplicas, message: Some(message) }
+            if message.contains("barnabas.state.max.bytes") =>
+        {
+            return None;
+        }
         ClusterError::Refused { code, .. } => return of_code(*code),
         _ => return None,
     })

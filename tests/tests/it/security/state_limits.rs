@@ -1,6 +1,8 @@
 //! `barnabas.state.max.bytes`: one principal cannot fill the memory with coordinator state, other principals keep their
 //! share, and requests that add nothing succeed at the limit.
 
+use std::process::Command;
+
 use protocol_codec::messages::{
     alter_share_group_offsets as alter, consumer_group_heartbeat, delete_groups, delete_topics,
     join_group, leave_group, list_groups, offset_commit, produce, share_group_heartbeat,
@@ -11,10 +13,12 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::coordinator::{OF_GROUP, OF_SHARE, eventually, settled, wait_for_coordinator};
+use tests::environment::barnabas_binary;
 use tests::member::Member;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::secured::Secured;
+use tests::tool::output_of;
 use tests::topics::create_topic;
 use tests::transactions::{Producer, produce_request};
 
@@ -249,6 +253,22 @@ fn producer_state_is_limited_per_principal() {
     broker.kill();
     let broker = setup.node.start();
     assert_eq!(setup.used("producers"), 5 * 400, "recovered state counts");
+    broker.stop();
+}
+
+#[test]
+fn commands_explain_the_state_limit() {
+    // No producer or group fits into this limit.
+    let node = Node::new().with(LIMIT_KEY, "1000").with("offsets.topic.num.partitions", "1");
+    let broker = node.start();
+    let bootstrap = broker.bootstrap();
+    let _ = create_topic(&mut Client::connect(&bootstrap), "t", 1, &[]);
+    let failed = |args: &[&str]| {
+        output_of(Command::new(barnabas_binary()).args(args).args(["-b", &bootstrap]), "x\n")
+            .failed()
+    };
+    let error = failed(&["produce", "t", "--timeout", "3000"]);
+    assert!(error.contains(LIMIT_KEY) && !error.contains("replicas"), "{error}");
     broker.stop();
 }
 
