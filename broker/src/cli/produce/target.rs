@@ -12,6 +12,10 @@ use crate::client::cluster::Cluster;
 use crate::client::producer::{ProduceError, Producer, ProducerConfig};
 use crate::client::topic::Topic;
 
+const NOT_CREATED: &str = "the broker did not create it automatically. Either auto.create.topics.enable is false, or \
+     the broker log states the cause, such as the limit barnabas.metadata.max.partitions.per.broker. \
+     barnabas topic create creates the topic or reports the error";
+
 pub(super) struct Target<'a> {
     cluster: &'a Cluster,
     topic: &'a str,
@@ -48,7 +52,15 @@ impl<'a> Target<'a> {
     async fn create(&self) -> Result<Producer, Failure> {
         let Self { cluster, topic, config, .. } = *self;
         let similar = topics::similar(cluster, topic).await?;
-        let producer = Producer::open(cluster, topic, config).await?;
+        let producer = Producer::open(cluster, topic, config).await.map_err(|error| {
+            // A Metadata response does not say why the broker did not create the topic.
+            let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            let mut failure = Failure::from(error);
+            if is_missing {
+                failure.advice = Some(NOT_CREATED.to_owned());
+            }
+            failure
+        })?;
         let similar = similar.map(|name| format!("; there is {name} too")).unwrap_or_default();
         complain(&format!("created topic {topic}{similar}"));
         Ok(producer)

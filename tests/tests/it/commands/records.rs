@@ -101,7 +101,9 @@ fn what_was_not_written_is_no_success() {
     let broker = node.start();
     let bootstrap = broker.bootstrap();
     let failed = |words: &[&str], input: &str| run(&bootstrap, words, input).failed();
-    assert!(failed(&["produce", "missing"], "x\n").contains("there is no topic missing"));
+    let missing = failed(&["produce", "missing"], "x\n");
+    assert!(missing.contains("there is no topic missing"), "{missing}");
+    assert!(missing.contains("barnabas.metadata.max.partitions.per.broker"), "{missing}");
     assert!(failed(&["consume", "missing"], "").contains("there is no topic missing"));
     let _ = run(&bootstrap, &["topic", "list"], "").ok();
     broker.stop();
