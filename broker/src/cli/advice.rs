@@ -73,6 +73,11 @@ fn of_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "barnabas group describe names the members that have to stop first"
         }
+        ErrorCode::GroupMaxSizeReached => {
+            "either the group has reached its member limit (group.max.size or group.consumer.max.size), or the \
+             broker has reached its memory limit for group state (barnabas.state.max.bytes), which the broker log \
+             reports. Stop unused consumers, delete unused groups, or raise the limit"
+        }
         ErrorCode::InvalidReplicationFactor => {
             "barnabas cluster status shows how many brokers there are"
         }

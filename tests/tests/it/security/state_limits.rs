@@ -269,6 +269,8 @@ fn commands_explain_the_state_limit() {
     };
     let error = failed(&["produce", "t", "--timeout", "3000"]);
     assert!(error.contains(LIMIT_KEY) && !error.contains("replicas"), "{error}");
+    let error = failed(&["consume", "t", "-g", "g"]);
+    assert!(error.contains(LIMIT_KEY) && error.contains("group.max.size"), "{error}");
     broker.stop();
 }
 
