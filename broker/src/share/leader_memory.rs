@@ -3,6 +3,9 @@
 //! A loaded share partition can hold acquired records, so it cannot be evicted. It is charged to the principal whose
 //! request loaded it, and a request beyond that principal's fair share is rejected.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use protocol_codec::ErrorCode;
 
 use super::key::ShareKey;
@@ -15,12 +18,15 @@ const PARTITION_BYTES: usize = 1_024;
 
 /// The memory of the loaded share partitions, by principal.
 #[derive(Clone, Debug)]
-pub struct LeaderMemory(FairPool<Principal>);
+pub struct LeaderMemory {
+    pool: FairPool<Principal>,
+    rejections: Arc<AtomicU64>,
+}
 
 impl LeaderMemory {
     /// Creates an empty account with a limit of `max_bytes` for all principals together.
     pub fn new(max_bytes: usize) -> Self {
-        Self(FairPool::new(max_bytes))
+        Self { pool: FairPool::new(max_bytes), rejections: Arc::default() }
     }
 
     /// Charges a share partition to `owner`. One that `replaces` an earlier instance of itself always fits.
@@ -35,9 +41,10 @@ impl LeaderMemory {
     ) -> Result<Charge<Principal>, ErrorCode> {
         let bytes = PARTITION_BYTES + key.group.len();
         if replaces {
-            return Ok(self.0.charge(owner.clone(), bytes));
+            return Ok(self.pool.charge(owner.clone(), bytes));
         }
-        self.0.try_charge(owner.clone(), bytes).map_err(|error| {
+        self.pool.try_charge(owner.clone(), bytes).map_err(|error| {
+            self.rejections.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
                 principal = %owner,
                 "Cannot load a share partition: {error}. Raise barnabas.session.cache.max.bytes."
@@ -46,9 +53,13 @@ impl LeaderMemory {
         })
     }
 
-    /// Writes the memory in use as a metric.
+    /// Writes the memory in use and the number of rejections as metrics.
     pub fn collect(&self, out: &mut Exposition) {
         let help = "Estimated memory of the share partitions that this broker has loaded.";
-        out.gauge("barnabas_share_partitions_bytes", help, &[], self.0.total() as f64);
+        out.gauge("barnabas_share_partitions_bytes", help, &[], self.pool.total() as f64);
+        let help =
+            "Attempts to load a share partition that exceeded barnabas.session.cache.max.bytes.";
+        let rejections = self.rejections.load(Ordering::Relaxed);
+        out.counter("barnabas_share_partitions_rejections_total", help, &[], rejections);
     }
 }

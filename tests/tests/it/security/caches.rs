@@ -279,6 +279,8 @@ fn one_principal_cannot_take_all_memory_for_share_partitions() {
     let [mut alice, mut bob] = ["alice", "bob"].map(|user| setup.connect(user));
     assert_eq!(rejected(&mut alice, "a", &topics[..6]), 1);
     assert_eq!(rejected(&mut bob, "b", &topics[6..]), 0);
+    let rejections = value(&scrape(&setup.metrics), "barnabas_share_partitions_rejections_total");
+    assert!(rejections.is_some_and(|count| count >= 1.0), "{rejections:?}");
     drop((alice, bob));
     let used = || value(&scrape(&setup.metrics), "barnabas_share_partitions_bytes");
     assert!(eventually(|| (used() == Some(0.0)).then_some(())).is_some(), "{:?}", used());
