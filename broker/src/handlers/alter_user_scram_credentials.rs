@@ -16,7 +16,7 @@ use crate::config::SaslIdentity;
 use crate::context::RequestContext;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 use crate::security::sasl::scram::{ScramKeys, ScramMechanism};
-use crate::security::{Operation, Resource};
+use crate::security::{Operation, Resource, changes};
 
 const NODES_NEED_HIM: &str = "The nodes log in at each other as this user. Give him another \
      password, or the nodes another user in their settings, before you delete him";
@@ -84,8 +84,12 @@ async fn change(
         deletions: deletions.collect(),
         upsertions: request.upsertions.into_iter().map(credential).collect(),
     });
+    let before = broker.image();
     match submit(broker, context, command).await? {
-        Outcome::AlterUserScramCredentials(results) => Ok(results),
+        Outcome::AlterUserScramCredentials(results) => {
+            changes::log_revoked_tokens(context, &results, &before, &broker.image());
+            Ok(results)
+        }
         other => Err(unexpected(&other)),
     }
 }

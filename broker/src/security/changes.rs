@@ -7,8 +7,9 @@ use std::fmt::Write as _;
 
 use controller::command::{
     AlterUserScramCredentials, ConfigChange, ConfigOperation, ConfigOperations, ElectionType,
-    PartitionResult, TokenChange,
+    PartitionResult, TokenChange, UserResult,
 };
+use controller::image::MetadataImage;
 use controller::image::client_quotas::QuotaEntity;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::membership::VoterChange;
@@ -25,6 +26,34 @@ pub fn note(request: &RequestContext, command: &Command, outcome: &Outcome) {
     let (who, host) = (connection.principal(), connection.peer.ip());
     for change in changes(command, outcome) {
         tracing::info!("{who} from {host} {change}");
+    }
+}
+
+/// Logs the delegation tokens that the controller removed together with the SCRAM users in `results`.
+///
+/// The controller's outcome does not list the tokens, so this compares the images `before` and `after` the command.
+pub fn log_revoked_tokens(
+    request: &RequestContext,
+    results: &[UserResult],
+    before: &MetadataImage,
+    after: &MetadataImage,
+) {
+    let changed = results.iter().filter(|one| one.result.is_ok()).map(|one| &*one.user);
+    let deleted: HashSet<&str> =
+        changed.filter(|user| after.scram.of_user(user).count() == 0).collect();
+    let is_deleted = |principal: &str| {
+        principal.strip_prefix("User:").is_some_and(|user| deleted.contains(user))
+    };
+    let (principal, host) = (request.connection.principal(), request.connection.peer.ip());
+    for token in before.delegation_tokens.iter() {
+        let (id, owner) = (&token.token_id, &token.owner);
+        if (is_deleted(owner) || is_deleted(&token.requester))
+            && after.delegation_tokens.get(id).is_none()
+        {
+            tracing::info!(
+                "{principal} from {host} removed the delegation token {id} of {owner} by deleting its owner or requester"
+            );
+        }
     }
 }
 

@@ -60,7 +60,7 @@ fn is_served(client: &mut Client) -> bool {
 fn deleting_a_scram_user_revokes_its_tokens() {
     let secured = secured().with("barnabas.add.scram", "SCRAM-SHA-256=[name=erin,password=e-hush]");
     let node = secured.node();
-    let broker = node.start();
+    let mut broker = node.start();
     let bootstrap = broker.bootstrap();
     let mut admin = Client::connect_as(&secured.admin(), &bootstrap);
     let erin = ScramClient::new(ScramMechanism::Sha256, "erin", "e-hush", "nonce");
@@ -75,6 +75,8 @@ fn deleting_a_scram_user_revokes_its_tokens() {
     assert!(use_token(&bootstrap, &token).is_none());
     assert!(!is_served(&mut connected));
     assert!(use_token(&bootstrap, &other).is_some());
+    let line = broker.process().wait_for_line("removed the delegation token");
+    assert!(line.contains(&*token.token_id) && line.contains("User:admin"), "{line}");
 }
 
 #[test]
