@@ -53,7 +53,7 @@ impl<'a> Target<'a> {
         let Self { cluster, topic, config, .. } = *self;
         let similar = topics::similar(cluster, topic).await?;
         let producer = Producer::open(cluster, topic, config).await.map_err(|error| {
-            // A Metadata response does not say why the broker did not create the topic.
+            // A Metadata response does not report why the broker did not create the topic.
             let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
             let mut failure = Failure::from(error);
             if is_missing {
