@@ -47,8 +47,13 @@ async function main() {
   console.log('listed:', (await admin.listTopics()).includes(topic))
   const { topics } = await admin.fetchTopicMetadata({ topics: [topic] })
   console.log('described:', topics[0].partitions)
-  const { resources } = await admin.describeConfigs({ resources: [{ ...resource, configNames: ['retention.ms'] }] })
-  console.log('configured:', resources[0].configEntries[0].configValue)
+  // Kafka acknowledges a config change before the broker has applied it.
+  let retention
+  do {
+    const { resources } = await admin.describeConfigs({ resources: [{ ...resource, configNames: ['retention.ms'] }] })
+    retention = resources[0].configEntries[0]
+  } while (retention.configValue === '604800000')
+  console.log('configured:', retention.configValue)
 
   // By assignment: kafkajs reads in groups only.
   console.log('at 2 s:', await admin.fetchTopicOffsetsByTimestamp(topic, 2000))
