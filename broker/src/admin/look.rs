@@ -58,7 +58,7 @@ pub struct Record {
     pub key: Option<Part>,
     pub value: Option<Part>,
     pub headers: Vec<(String, Option<Part>)>,
-    /// Tells the user what a limit has left out: headers of this record, or the rest of its batch.
+    /// Describes the data that a limit omitted: headers of this record, or the rest of its batch.
     pub note: Option<String>,
 }
 

@@ -190,7 +190,7 @@ fn take_down(lookup: &mut Lookup<'_>, request: &Request, member: &Member) -> Sai
     said
 }
 
-/// Fetches, waiting for as much as the member asks for. Fails if the member loses its access while it waits.
+/// Fetches records, and waits until the requested amount is available. Fails if the member loses its access while it waits.
 async fn fetch(
     lookup: &mut Lookup<'_>,
     request: &Request,

@@ -60,7 +60,7 @@ impl Schemas {
         self.0.is_some()
     }
 
-    /// Reads whole keys or values; the answers come in their order. At most `json_bytes` of each JSON text are kept.
+    /// Decodes whole keys or values and returns them in order. At most `json_bytes` of each JSON text are kept.
     pub(super) async fn read(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<Read> {
         let unknown = vec![Read::Plain; parts.len()];
         let Some(known) = self.0.clone() else { return unknown };

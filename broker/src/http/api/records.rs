@@ -72,7 +72,7 @@ struct Shown {
     key: Option<Text>,
     value: Option<Text>,
     headers: Vec<(String, Option<Text>)>,
-    /// Explains what a limit has left out.
+    /// Describes the data that a limit omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! Fuzz harness for JWTs and JSON Web Key Sets.
 //!
-//! The first byte of an input selects what the rest is. A mutated token has an invalid signature, so one form holds
+//! The first byte of an input selects the format of the rest. A mutated token has an invalid signature, so one form holds
 //! the header and the claims as JSON, and the harness signs them.
 
 use std::sync::LazyLock;
