@@ -44,6 +44,7 @@ mod zone;
 
 use std::path::PathBuf;
 
+use broker_config::Sources;
 use clap::{Args, Parser, Subcommand};
 
 use self::acl::AclCommand;
@@ -63,7 +64,6 @@ use self::storage::StorageCommand;
 use self::topic::TopicCommand;
 use self::txn::TxnCommand;
 use self::user::UserCommand;
-use crate::config::Sources;
 
 pub use self::once::Once;
 

@@ -10,7 +10,6 @@ use protocol_codec::ApiKey;
 use protocol_codec::error_code::ErrorCode;
 
 use crate::cli::KAFKA_VERSION;
-use crate::dispatch;
 
 const COMMAND: &str = "UPDATE_DOCS=1 cargo test -p broker compatibility";
 
@@ -53,7 +52,7 @@ fn apis(page: &mut String) {
         let versions = |first: i16, last: i16| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
         };
-        let here = dispatch::find(*api).map_or("not served".to_owned(), |served| {
+        let here = broker_server::api::find(*api).map_or("not served".to_owned(), |served| {
             versions(*served.versions.start(), *served.versions.end())
         });
         let theirs = versions(*kafka.start(), *kafka.end());

@@ -4,8 +4,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use broker::cli::{self, Invocation};
-use broker::config::{BrokerConfig, Loaded, LogFormat};
-use broker::{logging, run};
+use broker_common::logging;
+use broker_common::logging::LogFormat;
+use broker_config::{BrokerConfig, Loaded};
+use broker_server::run;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -28,7 +30,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn serve(sources: &broker::config::Sources, started: Instant) -> Result<(), String> {
+fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), String> {
     let Loaded { config, notes, warnings } =
         BrokerConfig::load(sources).map_err(|error| error.to_string())?;
     let observe = &config.observe;
@@ -40,7 +42,7 @@ fn serve(sources: &broker::config::Sources, started: Instant) -> Result<(), Stri
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    run::run(config, levels, started).map_err(|error| error.to_string())
+    run::run(config, levels, started, broker_console::start).map_err(|error| error.to_string())
 }
 
 #[allow(clippy::print_stderr, reason = "the one sentence that says why nothing runs")]

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
     use crate::image::MetadataImage;
     use crate::image::brokers::BrokerRegistration;
-    use crate::record::MetadataRecord;
+    use crate::image::record::MetadataRecord;
 
     /// Brokers 1 to 3, of which `fenced` is fenced.
     fn brokers(fenced: i32) -> BrokersImage {

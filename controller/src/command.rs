@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::acl::{self, AclBinding, AclBindingFilter};
-use crate::handle::QuorumStatus;
+use crate::error::ApiError;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature};
+use crate::image::client_quotas::{ClientQuotasImage, QuotaKey};
 use crate::image::configs::ConfigResource;
 use crate::image::security::{DelegationToken, ScramCredential};
 use crate::membership::VoterChange;
-use crate::mutation_quota::ChargedCommand;
+use crate::status::QuorumStatus;
 
 mod client_quotas;
 mod delegation_tokens;
@@ -207,14 +207,6 @@ pub enum Outcome {
     RemoveExpiredTokens(usize),
     ChangeVoters(Result<(), ApiError>),
     DescribeQuorum(QuorumStatus),
-}
-
-/// A Kafka error with the message that Kafka gives; `None` where it gives none.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[error("{code:?}: {}", message.as_deref().unwrap_or("no further message"))]
-pub struct ApiError {
-    pub code: ErrorCode,
-    pub message: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -475,14 +467,29 @@ impl ConfigOperation {
     }
 }
 
-impl ApiError {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        ApiError { code, message: Some(message.into()) }
-    }
+/// A command that counts against a client's quota.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChargedCommand {
+    pub client: MutatingClient,
+    pub command: Command,
+}
 
-    /// An error that Kafka sends without a message of its own.
-    pub fn bare(code: ErrorCode) -> Self {
-        ApiError { code, message: None }
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MutatingClient {
+    pub user: Arc<str>,
+    pub client_id: Arc<str>,
+    /// Whether it knows the error for an exhausted quota. Others have their wish, and wait afterwards.
+    pub understands_refusal: bool,
+}
+
+impl MutatingClient {
+    /// The command as this client's. Where nobody has a quota it stays as it is.
+    pub fn charge(self, command: Command, quotas: &ClientQuotasImage) -> Command {
+        if quotas.has(QuotaKey::ControllerMutationRate) {
+            Command::Charged(Box::new(ChargedCommand { client: self, command }))
+        } else {
+            command
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::command::ApiError;
+use crate::error::ApiError;
 use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 
 /// Configs of one resource by name.

@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::command::{Command, Outcome};
-use crate::handle::{ControllerError, ControllerHandle, ControllerState, QuorumStatus};
+use crate::error::ControllerError;
+use crate::handle::ControllerHandle;
 use crate::image::controllers::{ControllerEndpoint, Standing};
 use crate::membership::VoterChange;
 use crate::peers::ForwardError;
+use crate::status::{ControllerState, QuorumStatus};
 
 /// How long a command looks for a leader, and then for its effect in the local image. An election
 /// takes one or two seconds, and there may be two in a row.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use crate::record::MetadataRecord;
+use self::record::MetadataRecord;
 
 pub mod brokers;
 pub mod client_quotas;
@@ -20,6 +20,7 @@ pub mod security;
 pub mod topics;
 pub mod voters;
 
+pub mod record;
 #[cfg(test)]
 mod tests;
 

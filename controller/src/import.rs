@@ -22,9 +22,9 @@ use protocol_codec::metadata_records::{
     ClearElrRecord, MetadataRecord as KafkaMetadata, QuorumRecord,
 };
 
+use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::security::ScramCredential;
 use crate::image::{ApplyError, LogPosition, MetadataImage};
-use crate::record::{MetadataRecord, PartitionChange};
 use crate::state::features;
 
 pub use self::obstacle::Obstacle;

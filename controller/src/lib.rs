@@ -10,8 +10,10 @@
 pub mod acl;
 pub mod broken_links;
 pub mod command;
+pub mod config;
 pub mod config_rules;
 pub mod delta;
+pub mod error;
 pub mod fair_share;
 pub mod formation;
 pub mod forward;
@@ -28,20 +30,24 @@ pub mod publisher;
 pub mod raft;
 pub mod record;
 pub mod sessions;
+pub mod shared;
+pub mod startup;
 pub mod state;
+pub mod status;
 #[cfg(test)]
 mod testing;
 
-pub use command::{ApiError, Command, Outcome};
+pub use self::config::ControllerConfig;
+pub use self::error::ApiError;
+pub use self::error::ControllerError;
+pub use self::image::record::MetadataRecord;
+pub use self::status::{ControllerState, QuorumStatus, VoterStatus};
+pub use command::{Command, Outcome};
 pub use config_rules::ConfigRules;
 pub use delta::MetadataDelta;
-pub use handle::{
-    ControllerConfig, ControllerError, ControllerHandle, ControllerNode, ControllerState,
-    QuorumStatus, StartError, VoterStatus,
-};
+pub use handle::{ControllerHandle, ControllerNode, StartError};
 pub use image::voters::{Voter, VoterSet};
 pub use image::{LogPosition, MetadataImage, apply};
 pub use log_reports::LogReports;
 pub use peers::{BoxFuture, ForwardError, NoPeers, Peers};
-pub use record::MetadataRecord;
 pub use state::{Context, Decision, decide};

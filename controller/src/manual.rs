@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use crate::handle::{
-    ControllerConfig, ControllerHandle, ControllerState, QuorumStatus, Shared, StartError,
-};
+use crate::config::ControllerConfig;
+use crate::handle::{ControllerHandle, StartError};
 use crate::image::MetadataImage;
 use crate::peers::Peers;
+use crate::shared::Shared;
+use crate::status::{ControllerState, QuorumStatus};
 
 /// Publishes metadata images to a handle from [`ControllerHandle::manual`].
 #[derive(Debug)]

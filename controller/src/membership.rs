@@ -13,7 +13,7 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::command::ApiError;
+use crate::error::ApiError;
 use crate::image::controllers::{ControllerEndpoint, ControllersImage, Standing};
 use crate::image::voters::{Voter, VoterSet};
 

@@ -6,12 +6,11 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
-use serde::{Deserialize, Serialize};
 
-use crate::command::{ApiError, Command};
+use crate::command::MutatingClient;
+use crate::error::ApiError;
 use crate::image::client_quotas::{ClientQuotasImage, QuotaKey, Share};
 
 /// Buckets beyond which those that are full again are dropped.
@@ -25,21 +24,6 @@ const BUCKETS_MAX: usize = 100_000;
 
 /// A client id that has more bytes is kept as its hash.
 const CLIENT_ID_BYTES_MAX: usize = 128;
-
-/// A command that counts against a client's quota.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChargedCommand {
-    pub client: MutatingClient,
-    pub command: Command,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct MutatingClient {
-    pub user: Arc<str>,
-    pub client_id: Arc<str>,
-    /// Whether it knows the error for an exhausted quota. Others have their wish, and wait afterwards.
-    pub understands_refusal: bool,
-}
 
 /// What one request may still create and delete. Whoever has no quota has no end of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -69,17 +53,6 @@ struct Bucket {
     at_ms: i64,
     /// When it is full again at the latest.
     full_ms: i64,
-}
-
-impl MutatingClient {
-    /// The command as this client's. Where nobody has a quota it stays as it is.
-    pub fn charge(self, command: Command, quotas: &ClientQuotasImage) -> Command {
-        if quotas.has(QuotaKey::ControllerMutationRate) {
-            Command::Charged(Box::new(ChargedCommand { client: self, command }))
-        } else {
-            command
-        }
-    }
 }
 
 impl Purse {
@@ -154,8 +127,8 @@ fn short(share: Share) -> Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::image::record::MetadataRecord;
     use crate::image::{LogPosition, MetadataImage, apply};
-    use crate::record::MetadataRecord;
 
     fn quotas(per_second: f64) -> ClientQuotasImage {
         let entity = vec![("user".into(), Some("alice".into()))];

@@ -3,7 +3,6 @@
 //! quorum anyway, and it goes on with what it has when the quorum is gone.
 
 pub(crate) mod fallback;
-pub(crate) mod serving;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -13,23 +12,20 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
 use tokio::sync::oneshot;
 
-use crate::handle::{
-    ControllerConfig, ControllerError, ControllerHandle, ControllerNode, ControllerState,
-    QuorumStatus, Shared, StartError, VoterStatus,
-};
+use crate::config::ControllerConfig;
+use crate::error::ControllerError;
+use crate::handle::observers::{BYTES_MAX, WAIT_MAX};
+use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::{LogPosition, MetadataImage};
 use crate::peers::Peers;
 use crate::publisher::{Listener, Publication, Publications, Publisher};
-use crate::raft::driver::{Event, Room};
+use crate::raft::driver::Event;
+use crate::raft::driver::Fetched;
 use crate::raft::node::{NodeError, check_cluster, replay_entry};
 use crate::raft::{snapshot, store};
+use crate::shared::Shared;
 use crate::state::features;
-
-/// How long a voter may wait for something new before it answers.
-const WAIT_MAX: Duration = Duration::from_millis(500);
-
-/// What a voter sends at a time; a single entry may be larger.
-const BYTES_MAX: i32 = 1024 * 1024;
+use crate::status::{ControllerState, QuorumStatus, VoterStatus};
 
 /// Between two attempts when no voter answers.
 const RETRY: Duration = Duration::from_millis(200);
@@ -117,14 +113,6 @@ fn fetch_request(handle: &ControllerHandle, last: LogPosition, max_wait: Duratio
 
 fn is_about_the_log(response: &Response) -> bool {
     [ErrorCode::None.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&response.error_code)
-}
-
-/// What a voter has sent.
-pub(crate) struct Fetched {
-    response: Response,
-    /// Is told how far the image goes then.
-    replayed: oneshot::Sender<LogPosition>,
-    room: Room,
 }
 
 struct Observer {

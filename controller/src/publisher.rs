@@ -14,8 +14,10 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::command::Outcome;
 use crate::delta::MetadataDelta;
-use crate::handle::{ControllerError, ControllerState, Shared};
+use crate::error::ControllerError;
 use crate::image::{LogPosition, MetadataImage};
+use crate::shared::Shared;
+use crate::status::ControllerState;
 
 /// Is told of each new image before anyone can see it. Gets what changed, then the image.
 pub type Listener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
     use crate::image::MetadataImage;
     use crate::image::brokers::BrokerRegistration;
-    use crate::record::MetadataRecord;
+    use crate::image::record::MetadataRecord;
 
     fn brokers(registered: &[(i32, i64, bool)]) -> BrokersImage {
         let mut image = MetadataImage::default();

@@ -7,14 +7,15 @@
 
 use protocol_codec::ErrorCode;
 
-use crate::command::{ApiError, Command, Outcome};
+use crate::command::{Command, Outcome};
 use crate::config_rules::ConfigRules;
-use crate::handle::QuorumStatus;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
+use crate::image::record::MetadataRecord;
 use crate::log_reports::LogReports;
 use crate::mutation_quota::Purse;
-use crate::record::MetadataRecord;
+use crate::status::QuorumStatus;
 use heartbeat::Heartbeat;
 
 mod acls;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use crate::command::{ApiError, Command, NewTopic, Outcome, RegisterBroker};
+use crate::command::{Command, NewTopic, Outcome, RegisterBroker};
+use crate::config::ControllerConfig;
 use crate::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits};
-use crate::handle::{
-    ControllerConfig, ControllerError, ControllerHandle, ControllerNode, StartError,
-};
+use crate::error::ApiError;
+use crate::error::ControllerError;
+use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use crate::peers::NoPeers;
 use crate::publisher::Listener;

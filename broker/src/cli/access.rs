@@ -11,17 +11,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use broker_client::Security;
+use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::tls::StorePlace;
+use broker_config::{
+    BrokerConfig, LoginModules, SaslIdentity, SecurityProtocol, Sources, properties,
+};
+use broker_security::tls::ClientTls;
 use clap::Args;
 
 use self::token::{Token, Tokens};
 use super::running;
 use super::whom::{self, Whom};
-use crate::client::Security;
-use crate::config::tls::StorePlace;
-use crate::config::{
-    BrokerConfig, LoginModules, SaslIdentity, SaslMechanism, SecurityProtocol, Sources, properties,
-};
-use crate::security::tls::ClientTls;
 
 /// The listener that stands for the one that is asked, in the settings that are made of a client's.
 const LISTENER: &str = "ASKED";

@@ -13,6 +13,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use broker_client::admin::acls::operation_name;
+use broker_common::principal::Principal;
+use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use clap::{Args, Subcommand};
 
 use self::changes::{AddArgs, ListArgs, RemoveArgs};
@@ -20,8 +23,6 @@ use self::explain::Question;
 use super::failure::{self, Failure};
 use super::output::exit;
 use super::session::{ReachArgs, run_apart};
-use crate::admin::acls::operation_name;
-use crate::security::{CLUSTER_NAME, Operation, Principal, ResourceType};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {

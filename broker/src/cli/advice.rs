@@ -1,11 +1,11 @@
 //! What helps against the errors that a cluster answers with: a command never ends with a bare code.
 
+use broker_client::ClientError;
+use broker_client::cluster::ClusterError;
+use broker_config::hint::nearest;
+use broker_config::table;
+use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
-
-use crate::client::ClientError;
-use crate::client::cluster::ClusterError;
-use crate::config::hint::nearest;
-use crate::config::table::{self, Scope};
 
 /// The config that was meant, where a broker does not know the one that was said.
 pub(super) fn meant_key(error: &ClusterError) -> Option<String> {

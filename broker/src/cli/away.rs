@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use broker_client::ClientError;
+use broker_client::cluster::{Cluster, ClusterError, To};
+use broker_common::address::Address;
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 use tokio::time::timeout;
 
 use super::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError, To};
-use crate::client::{Address, ClientError};
 
 /// Whoever has waited for an answer in vain does not wait as long again for the reason.
 const ANSWER_TIME: Duration = Duration::from_secs(2);

@@ -12,6 +12,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::NewTopic;
+use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use tokio::time::interval;
 
@@ -22,8 +25,6 @@ use super::consume::end::Stop;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs};
 use super::zone::now_ms;
-use crate::admin::topics::{self, NewTopic};
-use crate::client::cluster::Cluster;
 
 /// Between two lines that say how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

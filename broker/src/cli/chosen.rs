@@ -2,11 +2,11 @@
 
 use std::str::FromStr;
 
+use broker_client::admin::topics;
+use broker_client::cluster::Cluster;
 use storage::TopicPartition;
 
 use super::failure::Failure;
-use crate::admin::topics;
-use crate::client::cluster::Cluster;
 
 /// A topic, or some partitions of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

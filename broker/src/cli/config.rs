@@ -6,6 +6,7 @@ mod explain;
 mod get;
 mod set;
 
+use broker_client::admin::configs::Resource;
 use clap::{Args, Subcommand};
 
 use self::check::CheckArgs;
@@ -14,7 +15,6 @@ use self::explain::ExplainArgs;
 use self::get::GetArgs;
 use self::set::SetArgs;
 use super::failure::Failure;
-use crate::admin::configs::Resource;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {

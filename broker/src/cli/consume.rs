@@ -14,6 +14,12 @@ pub(super) mod reading;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use broker_client::admin::topics;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::consumer::offsets::{Place, find};
+use broker_client::consumer::{Consumer, Section};
+use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
 use clap::{Args, ValueEnum};
 use protocol_codec::ErrorCode;
 use regex::bytes::Regex;
@@ -27,11 +33,6 @@ use self::reading::{Absence, Reading, Until};
 use super::failure::Failure;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms};
-use crate::admin::topics;
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::client::consumer::offsets::{Place, find};
-use crate::client::consumer::{Consumer, Isolation, Section};
-use crate::client::topic::Topic;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker_client::Security;
+use broker_client::admin;
 use clap::Args;
 
 use self::finding::{Check, Finding, Report};
@@ -26,8 +28,6 @@ use super::cluster::view::ClusterView;
 use super::failure::{Failure, Kind};
 use super::running::{self, Here};
 use super::session::{ClusterArgs, OutputArgs, run_apart};
-use crate::admin;
-use crate::client::Security;
 
 /// For how long a first answer of the cluster is waited for.
 const FIRST_LOOK: Duration = Duration::from_secs(5);

@@ -5,11 +5,12 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
+use broker_client::cluster::ClusterError;
+use broker_client::consumer::ConsumeError;
+use broker_client::producer::ProduceError;
+
 use super::advice;
 use super::output::complain;
-use crate::client::cluster::ClusterError;
-use crate::client::consumer::ConsumeError;
-use crate::client::producer::ProduceError;
 
 /// Why a command has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]

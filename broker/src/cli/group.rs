@@ -6,6 +6,9 @@ mod lag;
 mod list;
 mod seek;
 
+use broker_client::admin::groups;
+use broker_client::admin::groups::GroupDescription;
+use broker_client::cluster::Cluster;
 use clap::Subcommand;
 
 use self::delete::DeleteArgs;
@@ -14,8 +17,6 @@ use self::lag::LagArgs;
 use self::list::ListArgs;
 use self::seek::SeekArgs;
 use super::failure::Failure;
-use crate::admin::groups::{self, GroupDescription};
-use crate::client::cluster::Cluster;
 
 /// As many members are named one by one.
 const NAMED_MAX: usize = 5;

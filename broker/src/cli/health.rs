@@ -7,6 +7,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use broker_client::{Client, ClientConfig, ClientError};
+use broker_common::address::Address;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use protocol_codec::codes::endpoint;
@@ -16,7 +18,6 @@ use tokio::time::timeout;
 use super::access::{Access, Asked};
 use super::running;
 use super::session::{CLIENT_ID, client};
-use crate::client::{Address, Client, ClientConfig, ClientError};
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {

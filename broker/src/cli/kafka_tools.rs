@@ -32,12 +32,12 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
+use broker_client::cluster::ClusterError;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 
 use super::KAFKA_VERSION;
 use super::failure::{self, Failure, Kind};
-use crate::client::cluster::ClusterError;
 
 /// A tool of Kafka's.
 struct Tool {

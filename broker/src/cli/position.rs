@@ -1,33 +1,32 @@
 //! Places in partitions as people name them: `start`, `end`, an offset, a time, or so many records on or back.
 
+use broker_client::admin::offsets::{At, Position};
+
 use super::failure::Failure;
 use super::zone::ZoneArgs;
-use crate::admin::offsets::{At, Position};
 
-impl Position {
-    pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Self, Failure> {
-        match text {
-            "start" | "beginning" | "earliest" => return Ok(Self::At(At::Start)),
-            "end" | "latest" | "now" => return Ok(Self::At(At::End)),
-            _ => {}
-        }
-        if let Ok(number) = text.parse::<i64>() {
-            let is_shift = text.starts_with(['+', '-']);
-            return Ok(if is_shift { Self::Shift(number) } else { Self::Offset(number) });
-        }
-        let time = zone.read(text, now_ms).map(|time| Self::At(At::Time(time)));
-        time.map_err(|why| Failure::usage(format!("{why}, start, end, or an offset")))
+pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
+    match text {
+        "start" | "beginning" | "earliest" => return Ok(Position::At(At::Start)),
+        "end" | "latest" | "now" => return Ok(Position::At(At::End)),
+        _ => {}
     }
+    if let Ok(number) = text.parse::<i64>() {
+        let is_shift = text.starts_with(['+', '-']);
+        return Ok(if is_shift { Position::Shift(number) } else { Position::Offset(number) });
+    }
+    let time = zone.read(text, now_ms).map(|time| Position::At(At::Time(time)));
+    time.map_err(|why| Failure::usage(format!("{why}, start, end, or an offset")))
+}
 
-    /// The same where only what has been written can be meant: of a time to come, as of an offset to come, nobody
-    /// knows yet where it is.
-    pub(super) fn of_the_past(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Self, Failure> {
-        match Self::parse(text, zone, now_ms)? {
-            Self::At(At::Time(time)) if time > now_ms => {
-                Err(Failure::new(format!("{text} is still to come; say end if you mean the end")))
-            }
-            position => Ok(position),
+/// The same where only what has been written can be meant: of a time to come, as of an offset to come, nobody
+/// knows yet where it is.
+pub(super) fn of_the_past(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
+    match parse(text, zone, now_ms)? {
+        Position::At(At::Time(time)) if time > now_ms => {
+            Err(Failure::new(format!("{text} is still to come; say end if you mean the end")))
         }
+        position => Ok(position),
     }
 }
 
@@ -46,7 +45,7 @@ mod tests {
     #[test]
     fn a_place_is_named_in_many_ways() {
         let zone = Line::parse_from(["x"]).zone;
-        let read = |text| Position::parse(text, &zone, 3_600_000);
+        let read = |text| parse(text, &zone, 3_600_000);
         assert_eq!(read("start"), Ok(Position::At(At::Start)));
         assert_eq!(read("latest"), Ok(Position::At(At::End)));
         assert_eq!(read("now"), read("end"));
@@ -57,7 +56,7 @@ mod tests {
         assert_eq!(read("1970-01-02"), Ok(Position::At(At::Time(24 * 3_600_000))));
         assert!(read("never").unwrap_err().message.ends_with("start, end, or an offset"));
         assert!(read("1970-01-02").is_ok());
-        let of_the_past = |text| Position::of_the_past(text, &zone, 3_600_000);
+        let of_the_past = |text| of_the_past(text, &zone, 3_600_000);
         assert!(of_the_past("1970-01-02").unwrap_err().message.contains("still to come"));
         assert_eq!(of_the_past("-10m"), read("-10m"));
     }

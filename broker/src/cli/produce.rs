@@ -10,6 +10,8 @@ mod target;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use broker_client::cluster::Cluster;
+use broker_client::producer::{Acks, ProducerConfig, ProducerRecord};
 use clap::Args;
 
 use self::batches::BatchArgs;
@@ -22,8 +24,6 @@ use super::failure::{Failure, Kind};
 use super::output::complain;
 use super::session::ClusterArgs;
 use super::zone::now_ms;
-use crate::client::cluster::Cluster;
-use crate::client::producer::{Acks, ProducerConfig, ProducerRecord};
 
 const EXAMPLES: &str = "\
 Examples:

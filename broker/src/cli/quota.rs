@@ -1,12 +1,13 @@
 //! `barnabas quota`: how much users, clients and addresses may do, one operation a variant.
 
+use broker_client::admin::quotas;
+use broker_client::admin::quotas::{Entity, Match, Quota};
 use clap::{Args, Subcommand};
 
 use super::consent::ConsentArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Shown};
 use super::table::{heading, table};
-use crate::admin::quotas::{self, Entity, Match, Quota};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {

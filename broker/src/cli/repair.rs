@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use broker_server::import::kafka_has_not_run_since;
 use clap::Args;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::repair::{Cut, LogRepair, PartitionRepair, Removal, Repair, RepairError};
-
-use crate::import::kafka_has_not_run_since;
 
 #[derive(Debug, Args)]
 pub(super) struct RepairArgs {

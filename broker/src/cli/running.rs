@@ -11,12 +11,12 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use broker_config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 use clap::Parser as _;
 
 use super::access::{Access, Asked};
 use super::health::Question;
 use super::{Cli, Command, Invocation, ServerArgs, as_text, invocation};
-use crate::config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 
 /// A node that runs here.
 struct Running {

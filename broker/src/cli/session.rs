@@ -5,6 +5,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use broker_client::ClientConfig;
+use broker_client::cluster::{Cluster, Route, Seed};
+use broker_common::address::Address;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
@@ -13,8 +16,6 @@ use super::away;
 use super::failure::Failure;
 use super::running;
 use super::zone::span_ms;
-use crate::client::cluster::{Cluster, Route, Seed};
-use crate::client::{Address, ClientConfig};
 
 /// How these commands call themselves.
 pub(super) const CLIENT_ID: &str = "barnabas-cli";

@@ -8,6 +8,7 @@ mod list;
 mod offsets;
 mod trim;
 
+use broker_client::admin::topics::TopicDescription;
 use clap::Subcommand;
 
 use self::alter::AlterArgs;
@@ -18,7 +19,6 @@ use self::list::ListArgs;
 use self::offsets::OffsetsArgs;
 use self::trim::TrimArgs;
 use super::failure::Failure;
-use crate::admin::topics::TopicDescription;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {

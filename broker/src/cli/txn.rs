@@ -1,5 +1,9 @@
 //! `barnabas txn`: transactions that are open, and ending those that do not end by themselves.
 
+use broker_client::admin::topics;
+use broker_client::admin::transactions;
+use broker_client::admin::transactions::{OpenTransaction, Transaction, TransactionListing};
+use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use storage::TopicPartition;
 
@@ -9,9 +13,6 @@ use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Shown};
 use super::table::{heading, table};
 use super::zone::ZoneArgs;
-use crate::admin::topics;
-use crate::admin::transactions::{self, OpenTransaction, Transaction, TransactionListing};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TxnCommand {

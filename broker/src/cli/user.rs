@@ -4,6 +4,10 @@ mod password;
 
 use std::num::NonZeroU32;
 
+use broker_client::admin::users;
+use broker_client::admin::users::User;
+use broker_client::cluster::Cluster;
+use broker_common::scram::ScramMechanism;
 use clap::{Args, Subcommand, ValueEnum};
 
 use self::password::PasswordArgs;
@@ -11,9 +15,6 @@ use super::consent::ConsentArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Shown};
 use super::table::{heading, table};
-use crate::admin::users::{self, User};
-use crate::client::cluster::Cluster;
-use crate::security::sasl::scram::ScramMechanism;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {

@@ -6,8 +6,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use broker_config::env::{BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE};
+
 use super::access::NodesArgs;
-use crate::config::env::{BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE};
 
 /// Nobody in particular: the nodes of this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

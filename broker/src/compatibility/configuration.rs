@@ -2,9 +2,11 @@
 
 use std::fmt::Write as _;
 
+use broker_config::table;
+use broker_config::table::{ConfigKey, OWN_PREFIX, Scope, Treatment};
+use broker_config::value::allowed;
+
 use super::{begun, compare};
-use crate::config::table::{self, ConfigKey, OWN_PREFIX, Scope, Treatment};
-use crate::config::value::allowed;
 
 /// What the tables of a section say besides key, default, values and meaning.
 #[derive(Clone, Copy)]

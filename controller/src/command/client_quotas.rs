@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::ApiError;
+use crate::error::ApiError;
 use crate::image::client_quotas::QuotaEntity;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
-use super::ApiError;
+use crate::error::ApiError;
 
 /// What a broker wants of the controller, said with every heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::ApiError;
+use crate::error::ApiError;
 use crate::image::security::ScramCredential;
 
 /// The number of SCRAM-SHA-256 in requests and records.

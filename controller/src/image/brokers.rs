@@ -7,7 +7,7 @@ use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::ApplyError;
-use crate::record::BrokerRegistrationChange;
+use crate::image::record::BrokerRegistrationChange;
 
 /// All brokers that are registered, fenced or not.
 #[derive(Clone, Debug, Default, PartialEq)]

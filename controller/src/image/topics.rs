@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use protocol_codec::Uuid;
 
 use super::ApplyError;
-use crate::record::PartitionChange;
+use crate::image::record::PartitionChange;
 
 /// The leader of a partition that has none.
 pub const NO_LEADER: i32 = -1;

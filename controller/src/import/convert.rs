@@ -13,9 +13,9 @@ use super::TakeoverError;
 use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
+use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::topics::{PartitionRegistration, UNASSIGNED_DIRECTORY};
-use crate::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 
 /// A leader that a change does not name.
 const NO_LEADER_CHANGE: i32 = -2;

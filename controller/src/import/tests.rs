@@ -310,7 +310,7 @@ fn a_contradiction_names_the_record() {
 
 mod written {
     use super::*;
-    use crate::handle::ControllerConfig;
+    use crate::config::ControllerConfig;
     use crate::raft::sled_store::{METADATA_DIR, SledStore};
     use crate::testing::{block_on, register_and_unfence, start_alone};
 

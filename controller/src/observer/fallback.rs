@@ -10,9 +10,11 @@ use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use super::{Observer, RETRY, fetch_request};
-use crate::handle::{ControllerConfig, ControllerHandle, ControllerState};
+use crate::config::ControllerConfig;
+use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::publisher::Publications;
+use crate::status::ControllerState;
 
 /// The raft thread completes a round at least every 100 ms. It counts as blocked after this time without one.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use protocol_codec::messages::quorum_fetch::Response;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::oneshot;
 
@@ -21,11 +22,11 @@ use super::liveness::TICK_MS;
 use super::node::{Node, NodeError, Rest};
 use super::store::StoreError;
 use crate::command::Command;
-use crate::handle::{ControllerState, Shared};
 use crate::image::LogPosition;
-use crate::observer::Fetched;
 use crate::peers::Peers;
 use crate::publisher::{Publisher, Reply, panic_message};
+use crate::shared::Shared;
+use crate::status::ControllerState;
 
 /// The length of a tick, where there are other voters.
 const TICK: Duration = Duration::from_millis(TICK_MS.cast_unsigned());
@@ -291,4 +292,12 @@ pub(crate) fn queue(bound: usize) -> (SyncSender<Event>, Receiver<Event>) {
 fn now_ms() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// What a voter has sent.
+pub(crate) struct Fetched {
+    pub(crate) response: Response,
+    /// Is told how far the image goes then.
+    pub(crate) replayed: oneshot::Sender<LogPosition>,
+    pub(crate) room: Room,
 }

@@ -9,14 +9,16 @@ use raft::{ProgressState, SnapshotStatus};
 
 use super::conf_change;
 use super::node::{Node, NodeError};
-use crate::command::{ApiError, Outcome};
-use crate::handle::ControllerError;
+use crate::command::Outcome;
+use crate::error::ApiError;
+use crate::error::ControllerError;
 use crate::image::LogPosition;
 use crate::image::controllers::{ControllerRegistration, Standing};
+use crate::image::record::MetadataRecord;
 use crate::image::voters::{Voter, VoterSet};
 use crate::membership::{Step, View, VoterChange};
 use crate::publisher::Reply;
-use crate::record::{MetadataRecord, encoding};
+use crate::record::encoding;
 
 /// Changes that may wait for their turn; more are refused.
 const CHANGES_MAX: usize = 16;

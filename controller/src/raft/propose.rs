@@ -9,10 +9,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::node::{Node, Proposal};
 use crate::command::{Command, Outcome};
-use crate::handle::ControllerError;
+use crate::error::ControllerError;
+use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
-use crate::record::{MetadataRecord, encoding};
+use crate::record::encoding;
 use crate::state::{Context, Decision, decide};
 
 /// The most records of an entry that is not a request's. A changed partition takes some 80 bytes.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::node::{NodeError, check_cluster, replay_entry};
 use super::snapshot;
 use super::store::RaftStore;
-use crate::handle::ControllerConfig;
+use crate::config::ControllerConfig;
 use crate::image::voters::VoterSet;
 use crate::image::{LogPosition, MetadataImage};
 

@@ -4,9 +4,10 @@ use raft::StateRole;
 
 use super::node::Node;
 use crate::command::Outcome;
-use crate::handle::{ControllerError, QuorumStatus, VoterStatus};
+use crate::error::ControllerError;
 use crate::image::voters::Voter;
 use crate::publisher::Reply;
+use crate::status::{QuorumStatus, VoterStatus};
 
 impl Node {
     /// The state of the quorum as this node sees it.

@@ -14,10 +14,10 @@ use super::start;
 use super::store::RaftStore;
 use crate::image::controllers::ControllersImage;
 use crate::image::producer_ids::ProducerIdsImage;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration};
 use crate::image::voters::{Voter, VoterSet};
 use crate::image::{LogPosition, MetadataImage};
-use crate::record::MetadataRecord;
 
 /// Living brokers may have heard of later epochs of their partitions than this node: so many are left
 /// out, that none is begun twice.

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use protocol_codec::Uuid;
 
 use super::wire::{Reader, WireError, Writer};
-use super::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, Standing};
+use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
 

@@ -10,11 +10,11 @@ use crate::acl::{
     ALLOW, ANY, AclBinding, AclBindingFilter, DENY, HostPattern, LITERAL, OPERATIONS,
     PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, word,
 };
-use crate::command::ApiError;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::features::METADATA_VERSION;
+use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
-use crate::record::MetadataRecord;
 
 /// 4.4-IV1, from which on nodes know ranges of addresses.
 const METADATA_VERSION_OF_RANGES: i16 = 32;

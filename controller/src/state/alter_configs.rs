@@ -8,12 +8,13 @@ use protocol_codec::ErrorCode;
 use super::limits::Usage;
 use super::{Context, RECORDS_PER_USER_OP_MAX, elections, topic_name};
 use crate::command::{
-    AlterConfigs, AlterConfigsResult, ApiError, ConfigChange, ConfigOperation, ConfigOperations,
+    AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
 use crate::config_rules::ConfigMap;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
-use crate::record::MetadataRecord;
+use crate::image::record::MetadataRecord;
 
 /// The longest value of a config, as in Kafka.
 const VALUE_LENGTH_MAX: usize = 32767;

@@ -5,10 +5,11 @@ use protocol_codec::ErrorCode;
 
 use super::partition_update::PartitionUpdate;
 use super::{Context, checked_broker, leadership};
-use crate::command::{ApiError, InSyncReplica, IsrChange, IsrChangeResult};
+use crate::command::{InSyncReplica, IsrChange, IsrChangeResult};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration};
-use crate::record::MetadataRecord;
 
 pub(super) fn decide(
     image: &MetadataImage,

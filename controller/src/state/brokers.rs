@@ -6,11 +6,12 @@ use protocol_codec::Uuid;
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
 use super::{Context, checked_broker, internal_topics};
-use crate::command::{ApiError, RegisterBroker, ReplicaDirectory};
+use crate::command::{RegisterBroker, ReplicaDirectory};
+use crate::error::ApiError;
 use crate::image::brokers::BrokerRegistration;
+use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::image::{MetadataImage, apply};
-use crate::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 
 /// A broker starts fenced, and as one that has just stopped: what others can lead, they lead.
 pub(super) fn register(

@@ -6,8 +6,8 @@ use super::partition_update::PartitionUpdate;
 use super::{Context, leadership};
 use crate::command::{BrokenLink, BypassLinks};
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::PartitionRegistration;
-use crate::record::MetadataRecord;
 
 /// Returns the number of partitions that change.
 pub(super) fn decide(

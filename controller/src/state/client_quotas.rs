@@ -9,10 +9,11 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 
 use super::RECORDS_PER_USER_OP_MAX;
-use crate::command::{AlterClientQuotas, ApiError, QuotaAlteration, QuotaAlterationResult};
+use crate::command::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::client_quotas::{CLIENT_ID, IP, QuotaEntity, QuotaKey, USER};
-use crate::record::MetadataRecord;
+use crate::image::record::MetadataRecord;
 
 /// Answers come in the order of the request, once for each entity.
 pub(super) fn decide(

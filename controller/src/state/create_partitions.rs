@@ -9,11 +9,12 @@ use super::create_topics::{assigned_partition, new_partition};
 use super::limits::Usage;
 use super::random::SeededRandom;
 use super::{Context, RECORDS_PER_USER_OP_MAX, placement};
-use crate::command::{ApiError, CreatePartitionsResult, NewPartitions};
+use crate::command::{CreatePartitionsResult, NewPartitions};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::mutation_quota::Purse;
-use crate::record::MetadataRecord;
 
 /// Answers come in the order of the request; a topic that is named twice is refused once.
 pub(super) fn decide(

@@ -11,13 +11,14 @@ use super::limits::Usage;
 use super::placement;
 use super::random::SeededRandom;
 use super::{Context, RECORDS_PER_USER_OP_MAX, topic_name};
-use crate::command::{ApiError, CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use crate::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use crate::config_rules::ConfigMap;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::mutation_quota::Purse;
-use crate::record::MetadataRecord;
 
 /// Answers come in the order of the request, duplicates and the metadata topic after them.
 pub(super) fn decide(

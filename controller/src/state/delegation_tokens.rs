@@ -9,12 +9,13 @@ use protocol_codec::ErrorCode;
 use super::Context;
 use super::random::SeededRandom;
 use crate::command::{
-    ApiError, ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
+    ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
 };
+use crate::error::ApiError;
 use crate::fair_share::FairShare;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::security::{DelegationToken, JAAS_TOKEN_PREFIX};
-use crate::record::MetadataRecord;
 
 /// The prefix of the principals that authenticate with SCRAM.
 const USER_PREFIX: &str = "User:";

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 use protocol_codec::Uuid;
 
-use crate::command::{ApiError, DeleteTopicResult, TopicRef};
+use crate::command::{DeleteTopicResult, TopicRef};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::mutation_quota::Purse;
-use crate::record::MetadataRecord;
 
 /// The message Kafka's own error carries when a lookup, not the deletion, finds no such topic.
 const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";

@@ -6,10 +6,11 @@ use protocol_codec::ErrorCode;
 
 use super::partition_update::{Election, PartitionUpdate, Recovery};
 use super::{Context, internal_topics, leadership, unclean_recovery};
-use crate::command::{ApiError, ElectionType, PartitionRef, PartitionResult};
+use crate::command::{ElectionType, PartitionRef, PartitionResult};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
-use crate::record::{MetadataRecord, PartitionChange};
 
 /// Elects leaders of these partitions, or of all that need it.
 pub(super) fn elect(

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 
 use super::Context;
-use crate::command::{ApiError, FeatureUpdate, UpdateFeatures, UpgradeType};
+use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::features::{
     GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
 };
+use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
-use crate::record::MetadataRecord;
 
 /// A feature with the levels that this release works with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

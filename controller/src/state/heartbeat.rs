@@ -5,10 +5,11 @@ use protocol_codec::Uuid;
 
 use super::leadership::{self, BrokerEvent};
 use super::{Context, brokers, checked_broker};
-use crate::command::{ApiError, BrokerWish, HeartbeatState};
+use crate::command::{BrokerWish, HeartbeatState};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
-use crate::record::{BrokerRegistrationChange, MetadataRecord};
+use crate::image::record::{BrokerRegistrationChange, MetadataRecord};
 
 /// What a broker says of itself.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::{Context, reassignments};
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
-use crate::record::MetadataRecord;
 
 /// Adds what is missing. `joining` is a broker that is about to be unfenced.
 pub(super) fn grow(

@@ -7,10 +7,10 @@ use protocol_codec::Uuid;
 use super::Context;
 use super::partition_update::PartitionUpdate;
 use crate::image::MetadataImage;
+use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{
     LOST_DIRECTORY, NO_LEADER, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
-use crate::record::{MetadataRecord, PartitionChange};
 
 /// What happens to a broker, as its partitions feel it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

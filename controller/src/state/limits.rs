@@ -6,11 +6,11 @@
 use protocol_codec::ErrorCode;
 
 use super::Context;
-use crate::command::ApiError;
 use crate::config_rules::MetadataLimits;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResourceType;
-use crate::record::MetadataRecord;
+use crate::image::record::MetadataRecord;
 
 /// The size of the metadata, including the changes of one command that were accepted so far.
 pub(super) struct Usage<'a> {

@@ -12,11 +12,11 @@
 use protocol_codec::Uuid;
 
 use crate::config_rules::ElectionConfig;
+use crate::image::record::PartitionChange;
 use crate::image::topics::{
     LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
     in_sync_min,
 };
-use crate::record::PartitionChange;
 
 /// When the leader changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 use protocol_codec::ErrorCode;
 
 use super::checked_broker;
-use crate::command::{ApiError, ProducerIdsBlock};
+use crate::command::ProducerIdsBlock;
+use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::record::MetadataRecord;
+use crate::image::record::MetadataRecord;
 
 /// How many ids a broker gets at a time, as in Kafka.
 pub(super) const PRODUCER_IDS_PER_BLOCK: i32 = 1000;

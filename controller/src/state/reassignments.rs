@@ -11,12 +11,11 @@ use protocol_codec::ErrorCode;
 use super::create_topics::check_assignment;
 use super::partition_update::PartitionUpdate;
 use super::{Context, leadership};
-use crate::command::{
-    AlterPartitionReassignments, ApiError, PartitionRef, PartitionResult, Reassignment,
-};
+use crate::command::{AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
-use crate::record::MetadataRecord;
 
 /// Each partition succeeds or fails alone.
 pub(super) fn decide(

@@ -8,12 +8,13 @@ use protocol_codec::ErrorCode;
 
 use super::{RECORDS_PER_USER_OP_MAX, delegation_tokens};
 use crate::command::{
-    AlterUserScramCredentials, ApiError, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
+    AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
     SCRAM_SHA_512, ScramDeletion, UserResult,
 };
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
-use crate::record::MetadataRecord;
 
 /// Kafka's tools send some 20 bytes. Whoever logs in gets it, before he has shown who he is.
 const SALT_BYTES_MAX: usize = 1024;

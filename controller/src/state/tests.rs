@@ -11,10 +11,10 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use crate::command::{Command, Outcome};
+use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::log_reports::LogReports;
 use crate::mutation_quota::Purse;
-use crate::record::MetadataRecord;
 use crate::record::encoding::{decode_entry, encode_entry};
 use crate::state::{Context, decide};
 use crate::testing::AnyConfig;

@@ -18,10 +18,11 @@ use std::collections::BTreeSet;
 
 use super::partition_update::{PartitionUpdate, Recovery};
 use super::{Context, checked_broker, leadership};
-use crate::command::{ApiError, LogEnd, LogReport, LogState, ReportLogs};
+use crate::command::{LogEnd, LogReport, LogState, ReportLogs};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
-use crate::record::{MetadataRecord, PartitionChange};
 
 /// Elects leaders for the reported partitions where possible. The reports are already in [`Context::log_reports`].
 pub(super) fn report_logs(

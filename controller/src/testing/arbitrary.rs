@@ -12,10 +12,10 @@ use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, Standing};
+use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
-use crate::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 
 fn text() -> impl Strategy<Value = Arc<str>> {
     "[a-z.ü]{0,8}".prop_map(Arc::from)

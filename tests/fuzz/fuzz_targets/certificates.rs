@@ -3,11 +3,9 @@
 #![no_main]
 
 mod corpus;
-#[path = "../../../broker/src/security/hostile/certificates.rs"]
+#[path = "../../../broker/src/hostile/certificates.rs"]
 mod harness;
 
-// The harness is also a unit test of the broker, so it imports from the crate root.
-use broker::security;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(init: corpus::add(&harness::seeds()), |input: &[u8]| {

@@ -3,14 +3,14 @@
 #![no_main]
 
 mod corpus;
-#[path = "../../../broker/src/security/hostile/console.rs"]
+#[path = "../../../broker/src/hostile/console.rs"]
 mod harness;
 
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use broker::config::{BrokerConfig, Sources};
-use broker::logging::LogLevels;
+use broker_config::{BrokerConfig, Sources};
+use broker_common::logging::LogLevels;
 use harness::Console;
 use libfuzzer_sys::fuzz_target;
 
@@ -22,7 +22,7 @@ static CONSOLE: LazyLock<Console> = LazyLock::new(|| {
     overrides.push(format!("log.dirs={}", data.display()));
     let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config;
     let levels = LogLevels::detached("info");
-    std::thread::spawn(move || broker::run::run(config, levels, Instant::now()).unwrap());
+    std::thread::spawn(move || broker_server::run::run(config, levels, Instant::now(), broker_console::start).unwrap());
     Console::connect(address)
 });
 

@@ -3,11 +3,9 @@
 #![no_main]
 
 mod corpus;
-#[path = "../../../broker/src/security/hostile/sasl.rs"]
+#[path = "../../../broker/src/hostile/sasl.rs"]
 mod harness;
 
-// The harness is also a unit test of the broker, so it imports from the crate root.
-use broker::{config, security};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(init: corpus::add(&harness::seeds()), |input: &[u8]| {

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::{LoginModules, SaslIdentity, truststore};
+use broker_security::http_client::agent;
+use broker_security::oauth::jws::Jws;
 use serde::Deserialize;
 
 use crate::cli::output::complain;
 use crate::cli::zone::now_ms;
-use crate::config::{LoginModules, SaslIdentity, SaslMechanism, truststore};
-use crate::security::http_client::agent;
-use crate::security::oauth::jws::Jws;
 
 /// A provider that needs longer does not answer.
 const ANSWER_MAX: Duration = Duration::from_secs(20);

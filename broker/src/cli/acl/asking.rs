@@ -3,17 +3,17 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use broker_client::admin::acls;
+use broker_client::cluster::{Cluster, ClusterError, To};
+use broker_common::java_text;
+use broker_config::listed_principals;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 
 use super::explain::Known;
-use crate::admin::acls;
 use crate::cli::failure::Failure;
 use crate::cli::session::ReachArgs;
-use crate::client::cluster::{Cluster, ClusterError, To};
-use crate::config::listed_principals;
-use crate::java_text;
 
 const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use broker_client::admin::acls;
+use broker_client::admin::acls::Acl;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::principal::Principal;
 use clap::{ArgGroup, Args};
 use controller::acl::{AclBinding, AclBindingFilter, DENY};
 
 use super::entries::{self, Entries, PatternType, Resources};
-use crate::admin::acls::{self, Acl};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::security::Principal;
 
 /// What entries are about.
 #[derive(Debug, Args)]

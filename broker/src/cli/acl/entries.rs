@@ -4,15 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker_client::admin::acls;
+use broker_common::java_text;
+use broker_security::CLUSTER_NAME;
 use clap::{Args, ValueEnum};
 use controller::acl::{
     ALLOW, AclBinding, AclBindingFilter, DENY, OPERATIONS, PERMISSION_TYPES, RESOURCE_TYPES,
     WILDCARD,
 };
-
-use crate::admin::acls;
-use crate::java_text;
-use crate::security::CLUSTER_NAME;
 
 /// Resources.
 #[derive(Debug, Default, Args)]

@@ -4,14 +4,15 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+use broker_client::admin::acls::operation_name;
+use broker_common::principal::Principal;
+use broker_config::Exceptions;
+use broker_security::audit::Rule;
+use broker_security::standard;
+use broker_security::standard::{AclIndex, Client, Found};
+use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{ALLOW, AclBinding, LITERAL, PREFIXED, WILDCARD};
 use controller::image::security::AclsImage;
-
-use crate::admin::acls::operation_name;
-use crate::config::Exceptions;
-use crate::security::audit::Rule;
-use crate::security::standard::{AclIndex, Client, Found};
-use crate::security::{Decision, Operation, Principal, ResourceType};
 
 /// Hints at entries that nearly allow it.
 const HINTS_MAX: usize = 5;
@@ -55,7 +56,7 @@ pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool
     };
     let index = index(acls);
     let found = index.find(question.client(), question.operation, question.kind, &question.name);
-    let rule = if is_super { Rule::SuperUser } else { exceptions.judge(found) };
+    let rule = if is_super { Rule::SuperUser } else { standard::judge(&exceptions, found) };
     let may = rule.decision() == Decision::Allowed;
     if !may && question.is_of_writers(&exceptions, &index) {
         let who = &question.principal;
@@ -132,7 +133,13 @@ impl Question {
     fn is_of_writers(&self, exceptions: &Exceptions, index: &AclIndex) -> bool {
         let asked = (self.operation, self.kind);
         asked == (Operation::IdempotentWrite, ResourceType::Cluster)
-            && exceptions.allow_any(index, self.client(), Operation::Write, ResourceType::Topic)
+            && standard::allow_any(
+                exceptions,
+                index,
+                self.client(),
+                Operation::Write,
+                ResourceType::Topic,
+            )
     }
 
     /// The entry that would do.
@@ -151,7 +158,7 @@ impl Question {
     fn is_allowed_by(&self, acl: AclBinding) -> bool {
         let index = index(&[acl]);
         let found = index.find(self.client(), self.operation, self.kind, &self.name);
-        Exceptions::default().judge(found).decision() == Decision::Allowed
+        standard::judge(&Exceptions::default(), found).decision() == Decision::Allowed
     }
 
     /// What one entry lacks, if that is one thing.
@@ -185,7 +192,7 @@ impl Question {
     fn group_forgotten(&self, exceptions: &Exceptions, index: &AclIndex, broker: &str) -> String {
         let reads = (self.operation, self.kind) == (Operation::Read, ResourceType::Topic);
         let (read, group) = (Operation::Read, ResourceType::Group);
-        if !reads || exceptions.allow_any(index, self.client(), read, group) {
+        if !reads || standard::allow_any(exceptions, index, self.client(), read, group) {
             return String::new();
         }
         let any = AclBinding {

@@ -1,5 +1,10 @@
 //! `barnabas bench consume`.
 
+use broker_client::cluster::Cluster;
+use broker_client::consumer::offsets::{Place, find};
+use broker_client::consumer::{Consumer, Section};
+use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
 use clap::Args;
 use tokio::time::Instant;
 
@@ -8,10 +13,6 @@ use super::produce::Load;
 use super::{PlaceArgs, Progress};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::client::cluster::Cluster;
-use crate::client::consumer::offsets::{Place, find};
-use crate::client::consumer::{Consumer, Isolation, Section};
-use crate::client::topic::Topic;
 
 const EXAMPLES: &str = "\
 Examples:

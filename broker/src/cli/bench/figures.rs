@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use broker_client::producer::Latencies;
 use serde::Serialize;
 
 use crate::cli::session::Shown;
 use crate::cli::table::{heading, table};
-use crate::client::producer::Latencies;
 
 /// What a run has come to. A megabyte is a million bytes, of keys and values alone.
 #[derive(Clone, Debug, PartialEq, Serialize)]

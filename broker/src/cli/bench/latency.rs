@@ -1,5 +1,11 @@
 //! `barnabas bench latency`: from who sends a record to who reads it.
 
+use broker_client::cluster::Cluster;
+use broker_client::consumer::offsets::{Place, find};
+use broker_client::consumer::{Consumer, Section};
+use broker_client::list_offsets::Isolation;
+use broker_client::producer::{Latencies, Producer, ProducerRecord};
+use broker_client::topic::Topic;
 use clap::Args;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -11,11 +17,6 @@ use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
 use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
-use crate::client::cluster::Cluster;
-use crate::client::consumer::offsets::{Place, find};
-use crate::client::consumer::{Consumer, Isolation, Section};
-use crate::client::producer::{Latencies, Producer, ProducerRecord};
-use crate::client::topic::Topic;
 
 const EXAMPLES: &str = "\
 Examples:

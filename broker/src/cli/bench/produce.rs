@@ -1,5 +1,7 @@
 //! `barnabas bench produce`.
 
+use broker_client::cluster::Cluster;
+use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Args;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
@@ -11,8 +13,6 @@ use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
 use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
-use crate::client::cluster::Cluster;
-use crate::client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -6,6 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use broker_client::admin::{configs, placement, quorum};
+use broker_client::cluster::{Cluster, ClusterError, To, check};
+use broker_client::list_offsets::Isolation;
+use broker_common::address::Address;
 use protocol_codec::codes::place::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::{describe_cluster, list_offsets};
@@ -14,13 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::view::{BrokerView, ClusterView, PartitionView};
-use crate::admin::{configs, placement, quorum};
 use crate::cli::failure::Failure;
 use crate::cli::session::ReachArgs;
 use crate::cli::zone::now_ms;
-use crate::client::cluster::{Cluster, ClusterError, To, check};
-use crate::client::consumer::Isolation;
-use crate::client::{self, Address};
 
 /// For how long a broker is waited for that could say how much its replicas have.
 const LOG_ENDS_TIME: Duration = Duration::from_secs(1);
@@ -138,7 +138,7 @@ async fn log_ends(
     let mut asked = JoinSet::new();
     for (id, partitions) in wanted {
         let partitions = Vec::from_iter(partitions.into_iter().map(|one| (one, LATEST)));
-        let request = client::list_offsets::request(&partitions, Isolation::ReadUncommitted);
+        let request = broker_client::list_offsets::request(&partitions, Isolation::ReadUncommitted);
         // Followers answer this one too, and up to the end of their logs.
         let request = list_offsets::Request { replica_id: DEBUGGING_CONSUMER, ..request };
         let cluster = cluster.clone();

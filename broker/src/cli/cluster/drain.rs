@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use broker_client::admin::placement;
+use broker_client::admin::placement::{Goal, Placement};
+use broker_client::cluster::Cluster;
 use clap::Args;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
@@ -12,12 +15,10 @@ use super::stopping::Stopping;
 use super::text::ids;
 use super::throttling::ThrottleArgs;
 use super::{WAIT_INTERVAL, asking, moving};
-use crate::admin::placement::{self, Goal, Placement};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs, run_apart};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DrainArgs {

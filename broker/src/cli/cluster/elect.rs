@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use broker_client::admin::placement;
+use broker_client::admin::placement::{Election, Placement};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::admin::placement::{self, Election, Placement};
 use crate::cli::chosen::{self, Chosen};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::{Failure, settle};

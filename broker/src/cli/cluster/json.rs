@@ -1,9 +1,9 @@
 //! The state of a cluster for programs: one object, with every partition that lacks something.
 
+use broker_client::admin::quorum::Member;
 use protocol_codec::json::JsonWriter;
 
 use super::view::{BrokerView, ClusterView, PartitionView};
-use crate::admin::quorum::Member;
 
 pub(super) fn status(view: &ClusterView) -> String {
     let mut w = JsonWriter::new();

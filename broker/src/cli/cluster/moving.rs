@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use broker_client::admin::placement;
+use broker_client::admin::placement::{Broker, Goal, Placement, PlanError, Replicas};
+use broker_client::admin::topics;
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
@@ -12,13 +16,10 @@ use tokio::time::{Instant, sleep};
 use super::WAIT_INTERVAL;
 use super::away::Away;
 use super::text::ids;
-use crate::admin::placement::{self, Broker, Goal, Placement, PlanError, Replicas};
-use crate::admin::topics;
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
 use crate::cli::session::Shown;
 use crate::cli::table::{heading, table};
-use crate::client::cluster::{Cluster, ClusterError};
 
 /// A partition that is to move.
 #[derive(Debug, Serialize)]

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use broker_client::admin::quorum;
+use broker_client::admin::quorum::Quorum;
 use clap::Args;
 
 use super::text::standing;
-use crate::admin::quorum::{self, Quorum};
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};

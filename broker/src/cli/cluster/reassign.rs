@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use broker_client::admin::placement;
+use broker_client::admin::placement::{Goal, Move, Placement};
+use broker_client::admin::throttle;
+use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
 use storage::TopicPartition;
 
 use super::moving::{self, RackArgs};
 use super::throttling::{ThrottleArgs, topics};
-use crate::admin::placement::{self, Goal, Move, Placement};
-use crate::admin::throttle;
 use crate::cli::chosen::{self, Chosen};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("goal").multiple(true))]

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use broker_client::admin::quorum::Member;
+
 use super::view::{ClusterView, PartitionView};
-use crate::admin::quorum::Member;
 use crate::cli::table::{Row, table};
 
 /// As many partitions are named one by one.

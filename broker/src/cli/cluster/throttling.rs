@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use broker_client::admin::placement::{Placement, Replicas};
+use broker_client::admin::throttle;
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use storage::TopicPartition;
 
-use crate::admin::placement::{Placement, Replicas};
-use crate::admin::throttle;
 use crate::cli::output::complain;
 use crate::cli::quota;
-use crate::client::cluster::{Cluster, ClusterError};
 
 #[derive(Debug, Args)]
 pub(super) struct ThrottleArgs {

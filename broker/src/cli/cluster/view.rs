@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::admin::quorum::{Member, Quorum};
+use broker_client::admin::replicas;
+use broker_common::internal_topics::replication_warnings;
 use protocol_codec::StrBytes;
-
-use crate::admin::quorum::{Member, Quorum};
-use crate::admin::replicas;
-use crate::internal_topics::replication_warnings;
 
 /// A cluster as one of its brokers sees it.
 #[derive(Clone, Debug, Default)]

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use broker_config::{Sources, judge};
 use clap::Args;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
 use crate::cli::session::{OutputArgs, Shown};
-use crate::config::{Sources, judge};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CheckArgs {

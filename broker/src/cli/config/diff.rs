@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::Resource;
+use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
 use serde::Serialize;
 
-use crate::admin::configs::{self, Resource};
 use crate::cli::away;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::table;
-use crate::config::{BrokerConfig, Sources, describe};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DiffArgs {

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use broker_config::hint::nearest;
+use broker_config::table;
+use broker_config::table::{ConfigKey, Scope, Treatment, UpdateMode};
+use broker_config::value::allowed;
 use clap::Args;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
 use crate::cli::session::{OutputArgs, Shown};
 use crate::cli::table::{Row, heading, table as write_table};
-use crate::config::hint::nearest;
-use crate::config::table::{self, ConfigKey, Scope, Treatment, UpdateMode};
-use crate::config::value::allowed;
 
 const SCOPES: [Scope; 4] = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics];
 

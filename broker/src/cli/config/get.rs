@@ -1,15 +1,16 @@
 //! `barnabas config get`.
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::{Config, Source};
+use broker_client::admin::groups;
+use broker_client::cluster::Cluster;
 use clap::Args;
 
 use super::TargetArgs;
-use crate::admin::configs::{self, Config, Source};
-use crate::admin::groups;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GetArgs {

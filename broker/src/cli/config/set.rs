@@ -1,16 +1,18 @@
 //! `barnabas config set`.
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::{Change, Resource};
+use broker_client::admin::dead_letters;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_config::table;
+use broker_config::table::Scope;
 use clap::Args;
 
 use super::TargetArgs;
-use crate::admin::configs::{self, Change, Resource};
-use crate::admin::dead_letters;
 use crate::cli::advice;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, setting};
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::config::table::{self, Scope};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetArgs {

@@ -2,10 +2,12 @@
 
 use std::io::{self, Write as _};
 
+use broker_client::admin::records;
+use broker_client::admin::records::Shown;
+use broker_client::consumer::ConsumerRecord;
+
 use super::kafka_form::KafkaForm;
-use crate::admin::records::{self, Shown};
 use crate::cli::zone::ZoneArgs;
-use crate::client::consumer::ConsumerRecord;
 
 /// What becomes of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]

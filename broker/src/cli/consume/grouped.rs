@@ -6,6 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::consumer::Consumer;
+use broker_client::consumer::group::Member;
+use broker_client::consumer::offsets::Place;
+use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 use tokio::time::{sleep, timeout};
 
@@ -16,11 +21,6 @@ use super::reading::{Reading, Until};
 use super::{Range, not_begun};
 use crate::cli::failure::{Failure, Kind};
 use crate::cli::zone::now_ms;
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::client::consumer::Consumer;
-use crate::client::consumer::group::Member;
-use crate::client::consumer::offsets::Place;
-use crate::client::topic::Topic;
 
 const COMMIT_PAUSE: Duration = Duration::from_secs(1);
 

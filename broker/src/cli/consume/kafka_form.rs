@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::client::consumer::ConsumerRecord;
+use broker_client::consumer::ConsumerRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct KafkaForm {

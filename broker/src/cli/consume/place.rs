@@ -1,12 +1,14 @@
 //! Where reading begins and ends, as people say it.
 
-use crate::admin::offsets::{At, Position};
+use broker_client::admin::offsets::{At, Position};
+use broker_client::consumer::offsets::Place;
+
+use crate::cli::position;
 use crate::cli::zone::ZoneArgs;
-use crate::client::consumer::offsets::Place;
 
 /// What other commands take too; there is no place yet to go back from, so `-N` is the last N of each partition.
 pub(super) fn place(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Place, String> {
-    let position = Position::parse(text, zone, now_ms);
+    let position = position::parse(text, zone, now_ms);
     let position = position.map_err(|failure| {
         format!("{}; -10 stands for the last ten of each partition", failure.message)
     })?;

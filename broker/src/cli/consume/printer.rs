@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
+use broker_client::admin::records;
+use broker_client::admin::records::Shown;
+use broker_client::consumer::{ConsumerRecord, Fetched};
+use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 use regex::bytes::Regex;
 
 use super::delivery::Delivery;
@@ -10,12 +14,9 @@ use super::end::Silence;
 use super::form::{Bytes, Form};
 use super::kafka_form::KafkaForm;
 use super::{ConsumeArgs, Output};
-use crate::admin::records::{self, Shown};
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::zone::ZoneArgs;
-use crate::client::consumer::{ConsumerRecord, Fetched};
-use crate::client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 
 /// More than this is written at once.
 const BUFFER_BYTES: usize = 64 << 10;

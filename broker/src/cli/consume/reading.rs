@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use broker_client::cluster::ClusterError;
+use broker_client::consumer::Consumer;
+use broker_client::consumer::offsets::Place;
+
 use super::delivery::Delivery;
 use super::printer::Printer;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::zone::now_ms;
-use crate::client::cluster::ClusterError;
-use crate::client::consumer::Consumer;
-use crate::client::consumer::offsets::Place;
 
 /// Where reading ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use broker_client::{Client, ClientConfig, ClientError, Security};
+use broker_common::address::Address;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{Request as _, api_versions};
 use tokio::net::{TcpStream, lookup_host};
@@ -12,7 +14,6 @@ use tokio::time::timeout;
 use super::finding::{Check, Finding};
 use crate::cli::cluster::view::ClusterView;
 use crate::cli::session::{CLIENT_ID, client};
-use crate::client::{Address, Client, ClientConfig, ClientError, Security};
 
 /// A machine that is there answers sooner.
 const CONNECT_TIME: Duration = Duration::from_secs(3);

@@ -6,10 +6,10 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use broker_client::admin::disks::Disk;
 use rustix::fs::{Mode, OFlags};
 
 use super::finding::{Check, Finding};
-use crate::admin::disks::Disk;
 use crate::cli::output::size;
 
 /// With less of a disk left, one busy hour may fill it.

@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::Resource;
+use broker_client::admin::dead_letters;
+use broker_client::admin::groups;
+use broker_client::admin::groups::{GroupLag, GroupListing};
+use broker_client::cluster::{Cluster, ClusterError};
+
 use super::finding::{Check, Finding};
-use crate::admin::configs::{self, Resource};
-use crate::admin::dead_letters;
-use crate::admin::groups::{self, GroupLag, GroupListing};
-use crate::client::cluster::{Cluster, ClusterError};
 
 /// Between the two looks: consumers commit every 5 s unless they are told otherwise.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(6);
@@ -95,7 +98,7 @@ fn read(group: &GroupLag) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::groups::{PartitionLag, TopicLag};
+    use broker_client::admin::groups::{PartitionLag, TopicLag};
 
     fn group(committed: i64, end: i64) -> GroupLag {
         let lag = Some(end - committed);

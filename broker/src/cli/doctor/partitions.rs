@@ -71,8 +71,8 @@ fn wrong(view: &ClusterView, partition: &PartitionView) -> Option<&'static str> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::quorum::{Member, Quorum};
     use crate::cli::cluster::view::BrokerView;
+    use broker_client::admin::quorum::{Member, Quorum};
 
     fn partition(number: i32, leader: Option<i32>, isr: &[i32]) -> PartitionView {
         PartitionView {

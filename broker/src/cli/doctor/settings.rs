@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use broker_config::{BrokerConfig, Sources, judge};
+use broker_security::advice::strange_hosts;
+use broker_security::tls::NodeTls;
 use rustls_pki_types::UnixTime;
 
 use super::finding::{Check, Finding};
-use crate::config::{BrokerConfig, Sources, judge};
-use crate::security::advice::strange_hosts;
-use crate::security::tls::NodeTls;
 
 #[derive(Debug, Default)]
 pub(super) struct Judged {

@@ -1,9 +1,10 @@
 //! `barnabas group delete`.
 
+use broker_client::admin::groups;
+use broker_client::admin::groups::GroupLag;
 use clap::Args;
 
 use super::without_members;
-use crate::admin::groups::{self, GroupLag};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::{Failure, settle};
 use crate::cli::session::{ClusterArgs, OutputArgs};

@@ -2,17 +2,19 @@
 
 use std::fmt::Write as _;
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::Resource;
+use broker_client::admin::groups;
+use broker_client::admin::groups::{GroupDescription, GroupKind, GroupLag, Member};
+use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
 
 use super::lag::{at_least, number};
 use super::no_such_group;
-use crate::admin::configs::{self, Resource};
-use crate::admin::groups::{self, GroupDescription, GroupKind, GroupLag, Member};
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{Row, heading, table};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DescribeArgs {

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use broker_client::admin::groups;
+use broker_client::admin::groups::{GroupLag, GroupListing};
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 
 use super::no_such_group;
-use crate::admin::groups::{self, GroupLag, GroupListing};
 use crate::cli::failure::{Failure, settle};
 use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
-use crate::client::cluster::{Cluster, ClusterError};
 
 /// Between two looks of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,8 +1,9 @@
 //! `barnabas group list`.
 
+use broker_client::admin::groups;
+use broker_client::admin::groups::GroupListing;
 use clap::Args;
 
-use crate::admin::groups::{self, GroupListing};
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};

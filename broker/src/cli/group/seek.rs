@@ -1,20 +1,22 @@
 //! `barnabas group seek`.
 
+use broker_client::admin::groups;
+use broker_client::admin::offsets;
+use broker_client::admin::offsets::{At, Offsets, Position};
+use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 
 use super::lag::number;
 use super::without_members;
-use crate::admin::groups;
-use crate::admin::offsets::{self, At, Offsets, Position};
 use crate::cli::chosen::{self, Chosen};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::Failure;
+use crate::cli::position;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
 use crate::cli::zone::{ZoneArgs, now_ms};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SeekArgs {
@@ -50,7 +52,7 @@ struct Move {
 
 impl SeekArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let to = Position::of_the_past(&self.to, &self.zone, now_ms())?;
+        let to = position::of_the_past(&self.to, &self.zone, now_ms())?;
         self.cluster.run(async |cluster| {
             let group = without_members(&cluster, &self.group).await?;
             let committed = groups::committed(&cluster, &group).await?;

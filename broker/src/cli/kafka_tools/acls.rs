@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 
+use broker_client::admin::acls;
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::{ArgGroup, Parser};
 use controller::acl::AclBinding;
 
 use super::nodes::Nodes;
 use super::{Options, say};
-use crate::admin::acls;
 use crate::cli::acl::entries::{Entries, Resources, entry, pattern};
 use crate::cli::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError};
 
 /// Kafka's tool for access control, under its own name.
 #[derive(Debug, Parser)]

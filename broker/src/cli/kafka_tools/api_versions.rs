@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use broker_client::cluster::{Cluster, ClusterError, To, check};
 use clap::Parser;
 use protocol_codec::ApiKey;
 use protocol_codec::messages::api_versions::{self, ApiVersion};
@@ -12,7 +13,6 @@ use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 use super::nodes::Nodes;
 use super::{Options, say};
 use crate::cli::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError, To, check};
 
 /// Kafka's tool for the versions that brokers speak, under its own name.
 #[derive(Debug, Parser)]

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use broker_client::admin::configs::Change;
+use broker_common::java_text;
+
 use super::configs::EntityType;
-use crate::admin::configs::Change;
 use crate::cli::access::Access;
 use crate::cli::failure::Failure;
-use crate::java_text;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {

@@ -4,6 +4,9 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
+use broker_client::admin::configs::Resource;
+use broker_client::admin::{configs, groups, topics};
+use broker_client::cluster::{Cluster, ClusterError, To, check};
 use clap::{ArgGroup, Parser};
 use protocol_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -12,10 +15,7 @@ use protocol_codec::messages::describe_configs::{
 use super::config_changes::{self, Changes};
 use super::nodes::Nodes;
 use super::{Options, plain, quotas, say};
-use crate::admin::configs::Resource;
-use crate::admin::{configs, groups, topics};
 use crate::cli::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError, To, check};
 
 /// Kafka's tool for configs, under its own name.
 #[derive(Debug, Parser)]

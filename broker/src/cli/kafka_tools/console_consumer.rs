@@ -4,11 +4,16 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::Resource;
+use broker_client::cluster::Cluster;
+use broker_client::consumer::offsets::Place;
+use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
 use clap::{Parser, ValueEnum};
 
 use super::Options;
 use super::nodes::{Bootstrap, PATIENCE, Properties};
-use crate::admin::configs::{self, Resource};
 use crate::cli::consume::delivery::Delivery;
 use crate::cli::consume::end::{Silence, Stop};
 use crate::cli::consume::kafka_form::{Deserializer, KafkaForm};
@@ -16,10 +21,6 @@ use crate::cli::consume::printer::Printer;
 use crate::cli::consume::reading::Until;
 use crate::cli::consume::{Range, Reader};
 use crate::cli::failure::Failure;
-use crate::client::cluster::Cluster;
-use crate::client::consumer::Isolation;
-use crate::client::consumer::offsets::Place;
-use crate::client::topic::Topic;
 
 /// Kafka's tool that shows the records of a topic, under its own name.
 #[derive(Debug, Parser)]

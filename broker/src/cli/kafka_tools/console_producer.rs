@@ -4,6 +4,8 @@
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use broker_client::cluster::Cluster;
+use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Parser;
 use protocol_codec::records::Compression;
 
@@ -13,8 +15,6 @@ use super::{Options, say};
 use crate::cli::failure::Failure;
 use crate::cli::produce::input::Input;
 use crate::cli::zone::now_ms;
-use crate::client::cluster::Cluster;
-use crate::client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 
 /// Kafka's tool that writes lines to a topic, under its own name.
 #[derive(Debug, Parser)]

@@ -1,15 +1,15 @@
 //! `kafka-get-offsets`.
 
+use broker_client::admin::offsets::{At, find};
+use broker_client::admin::topics;
+use broker_common::pattern::Pattern;
 use clap::Parser;
 use storage::TopicPartition;
 
 use super::nodes::Nodes;
 use super::topics::include_list;
 use super::{Options, say};
-use crate::admin::offsets::{At, find};
-use crate::admin::topics;
 use crate::cli::failure::Failure;
-use crate::pattern::Pattern;
 
 /// Kafka's tool for offsets, under its own name.
 #[derive(Debug, Parser)]

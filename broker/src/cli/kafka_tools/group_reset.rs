@@ -1,5 +1,8 @@
 //! `kafka-consumer-groups --reset-offsets`.
 
+use broker_client::admin::offsets::{At, Offsets, find};
+use broker_client::admin::{groups, topics};
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -8,10 +11,7 @@ use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 
 use super::group_tables;
-use crate::admin::offsets::{At, Offsets, find};
-use crate::admin::{groups, topics};
 use crate::cli::zone::now_ms;
-use crate::client::cluster::{Cluster, ClusterError};
 
 /// Where to.
 #[derive(Debug, Args)]

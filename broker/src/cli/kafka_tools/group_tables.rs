@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::admin::groups::{GroupDescription, GroupLag, GroupListing, Member};
+use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, Member};
+
 use crate::cli::output::complain;
 
 /// The least width of columns that grow with what is in them.

@@ -1,5 +1,7 @@
 //! `kafka-consumer-groups`. As Kafka's tool it ends well even when it has failed, and says why on stdout.
 
+use broker_client::admin::groups;
+use broker_client::cluster::{Cluster, ClusterError, To, check};
 use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::find_coordinator;
@@ -7,9 +9,7 @@ use protocol_codec::messages::find_coordinator;
 use super::group_reset::{self, Target};
 use super::nodes::Nodes;
 use super::{Options, group_tables as tables, plain, say};
-use crate::admin::groups;
 use crate::cli::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError, To, check};
 
 /// Kafka's tool for groups, under its own name.
 #[derive(Debug, Parser)]

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use broker_client::ClientError;
+use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
+use broker_common::address::Address;
 use clap::Args;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -10,8 +13,6 @@ use tokio::time::sleep;
 use crate::cli::access::Access;
 use crate::cli::failure::Failure;
 use crate::cli::session::client;
-use crate::client::cluster::{Cluster, ClusterError, Route, Seed};
-use crate::client::{Address, ClientError};
 
 /// For how long Kafka's tools look for a broker, and wait for an answer. Services of compose files that make topics
 /// count on it: they start together with the broker.

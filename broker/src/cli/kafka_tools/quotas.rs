@@ -3,13 +3,15 @@
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
 
+use broker_client::admin::quotas;
+use broker_client::admin::quotas::{Match, Quota};
+use broker_client::admin::users;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::scram::ScramMechanism;
+
 use super::config_changes::Changes;
 use super::configs::EntityType;
-use crate::admin::quotas::{self, Match, Quota};
-use crate::admin::users;
 use crate::cli::failure::Failure;
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::security::sasl::scram::ScramMechanism;
 
 /// Who is meant: a user, a client, an address, or a user with one of his clients. Without a name it is all that have
 /// something of their own; an empty name stands for all that have not.

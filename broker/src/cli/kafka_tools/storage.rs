@@ -3,6 +3,8 @@
 
 use std::path::PathBuf;
 
+use broker_config::{BrokerConfig, Sources};
+use broker_server::run::settings;
 use clap::{Args, Parser, Subcommand};
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::RealFs;
@@ -11,8 +13,6 @@ use storage::{LockedDirs, MetadataHome};
 
 use super::{Options, say};
 use crate::cli::failure::Failure;
-use crate::config::{BrokerConfig, Sources};
-use crate::run::settings;
 
 /// Kafka's tool for log directories, under its own name.
 #[derive(Debug, Parser)]

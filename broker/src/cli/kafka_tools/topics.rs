@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::NewTopic;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::pattern::Pattern;
 use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;
 
 use super::nodes::Nodes;
 use super::topics_described::Wanted;
 use super::{Options, plain, say, topics_described};
-use crate::admin::topics::{self, NewTopic};
 use crate::cli::failure::{Failure, Kind};
-use crate::client::cluster::{Cluster, ClusterError};
-use crate::pattern::Pattern;
 
 const COLLISION: &str = "\
 WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid \

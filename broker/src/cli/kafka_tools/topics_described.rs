@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use broker_client::cluster::{Cluster, ClusterError, To, check};
 use clap::Args;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::describe_configs::DescribeConfigsResult;
@@ -11,7 +12,6 @@ use protocol_codec::messages::describe_topic_partitions::{
 };
 
 use super::configs::described;
-use crate::client::cluster::{Cluster, ClusterError, To, check};
 
 /// How many partitions an answer has at most; the next one goes on.
 const PARTITIONS_MAX: i32 = 2000;

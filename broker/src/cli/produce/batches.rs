@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use broker_client::producer::{Acks, ProducerConfig};
 use clap::{Args, ValueEnum};
 use protocol_codec::records::Compression;
-
-use crate::client::producer::{Acks, ProducerConfig};
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(in crate::cli) struct BatchArgs {

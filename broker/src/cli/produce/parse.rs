@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
+use broker_client::admin::records::{JsonBytes, JsonHeader, JsonRecord};
+use broker_client::registry::SchemaRef;
 use protocol_codec::records::Header;
 use serde::{Deserialize, Deserializer};
 use serde_json::error::Category;
 use serde_json::value::RawValue;
 
 use super::ProduceArgs;
-use crate::admin::records::{JsonBytes, JsonHeader, JsonRecord};
-use crate::client::registry::SchemaRef;
 
 /// How lines are understood.
 #[derive(Debug)]

@@ -3,8 +3,9 @@
 
 use std::borrow::Cow;
 
+use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
+
 use super::parse::{Field, plain};
-use crate::client::registry::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
 
 /// What of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

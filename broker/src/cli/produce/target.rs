@@ -3,14 +3,14 @@
 
 use std::future::pending;
 
+use broker_client::admin::topics;
+use broker_client::cluster::Cluster;
+use broker_client::producer::{ProduceError, Producer, ProducerConfig};
+use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 
-use crate::admin::topics;
 use crate::cli::failure::Failure;
 use crate::cli::output::complain;
-use crate::client::cluster::Cluster;
-use crate::client::producer::{ProduceError, Producer, ProducerConfig};
-use crate::client::topic::Topic;
 
 const NOT_CREATED: &str = "the broker did not create it automatically. Either auto.create.topics.enable is false, or \
      the broker log states the cause, such as the limit barnabas.metadata.max.partitions.per.broker. \

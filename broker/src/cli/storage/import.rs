@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use broker_server::import::Import;
 use clap::Args;
-
-use crate::import::Import;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ImportArgs {

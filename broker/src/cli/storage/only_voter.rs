@@ -3,15 +3,14 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use broker_config::{BrokerConfig, Sources};
+use broker_server::run::settings;
 use clap::Args;
 use controller::Voter;
 use controller::raft::sled_store::SledStore;
 use controller::raft::survivor::{Loss, Survivor, SurvivorError};
 use storage::fs::RealFs;
 use storage::{LockedDirs, MetadataHome};
-
-use crate::config::{BrokerConfig, Sources};
-use crate::run::settings;
 
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 10;

@@ -1,9 +1,10 @@
 //! `barnabas topic alter`.
 
+use broker_client::admin::configs;
+use broker_client::admin::configs::{Change, Resource};
+use broker_client::admin::topics;
 use clap::Args;
 
-use crate::admin::configs::{self, Change, Resource};
-use crate::admin::topics;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, setting};
 

@@ -1,13 +1,14 @@
 //! `barnabas topic create`.
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::{CreatedTopic, NewTopic};
+use broker_client::cluster::ClusterError;
 use clap::Args;
 use protocol_codec::ErrorCode;
 
 use super::counted;
-use crate::admin::topics::{self, CreatedTopic, NewTopic};
 use crate::cli::failure::{Failure, settle};
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown, setting};
-use crate::client::cluster::ClusterError;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateArgs {

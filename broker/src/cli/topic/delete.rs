@@ -1,17 +1,18 @@
 //! `barnabas topic delete`.
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::TopicDescription;
+use broker_client::cluster::Cluster;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 
 use super::sum_of_sizes;
-use crate::admin::topics::{self, TopicDescription};
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::{Failure, settle};
 use crate::cli::output::size;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
-use crate::client::cluster::Cluster;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DeleteArgs {

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::{PartitionDescription, TopicDescription};
 use clap::Args;
 
 use super::{counted, sum_of_sizes};
-use crate::admin::topics::{self, PartitionDescription, TopicDescription};
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};

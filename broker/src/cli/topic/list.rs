@@ -1,8 +1,9 @@
 //! `barnabas topic list`.
 
+use broker_client::admin::topics;
+use broker_client::admin::topics::TopicListing;
 use clap::Args;
 
-use crate::admin::topics::{self, TopicListing};
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};

@@ -1,10 +1,11 @@
 //! `barnabas topic offsets`.
 
+use broker_client::admin::offsets;
+use broker_client::admin::offsets::At;
+use broker_client::admin::topics;
 use clap::Args;
 use serde::Serialize;
 
-use crate::admin::offsets::{self, At};
-use crate::admin::topics;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};

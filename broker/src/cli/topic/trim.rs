@@ -1,18 +1,20 @@
 //! `barnabas topic trim`.
 
+use broker_client::admin::offsets;
+use broker_client::admin::offsets::{At, Offsets, Position};
+use broker_client::admin::topics;
+use broker_client::cluster::ClusterError;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::admin::offsets::{self, At, Offsets, Position};
-use crate::admin::topics;
 use crate::cli::consent::ConsentArgs;
 use crate::cli::failure::Failure;
+use crate::cli::position;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
 use crate::cli::zone::{ZoneArgs, now_ms};
-use crate::client::cluster::ClusterError;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct TrimArgs {
@@ -48,7 +50,7 @@ struct Trimmed {
 
 impl TrimArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let first_kept = Position::of_the_past(&self.before, &self.zone, now_ms())?;
+        let first_kept = position::of_the_past(&self.before, &self.zone, now_ms())?;
         if matches!(first_kept, Position::Shift(1..)) {
             return Err(Failure::usage("--before takes no +N; -N keeps the last N records"));
         }

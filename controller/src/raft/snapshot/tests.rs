@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::arbitrary::related_record;
 
-fn image(records: &[crate::record::MetadataRecord]) -> MetadataImage {
+fn image(records: &[crate::image::record::MetadataRecord]) -> MetadataImage {
     let mut image = MetadataImage::default();
     for record in records {
         let _contradiction = image.replay(record);

@@ -11,13 +11,14 @@ use tokio::time::Instant;
 
 use super::member;
 use crate::command::{Command, CreateTopics, Outcome};
-use crate::handle::{
-    ControllerConfig, ControllerError, ControllerHandle, ControllerNode, ControllerState,
-};
+use crate::config::ControllerConfig;
+use crate::error::ControllerError;
+use crate::handle::{ControllerHandle, ControllerNode};
 use crate::image::voters::Voter;
 use crate::peers::{BoxFuture, ForwardError, Peers};
 use crate::raft::mem_store::MemStore;
 use crate::raft::survivor::Survivor;
+use crate::status::ControllerState;
 use crate::testing::{AnyConfig, block_on, new_topic, register_and_unfence};
 
 /// A broker that is none of the nodes: their ends are nothing to it.

@@ -9,7 +9,8 @@ use std::time::SystemTime;
 use protocol_codec::Uuid;
 
 use crate::command::{Command, CreateTopics, Outcome};
-use crate::handle::{ControllerConfig, ControllerHandle};
+use crate::config::ControllerConfig;
+use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::voters::Voter;

@@ -12,15 +12,17 @@ use crate::command::{
     AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, Outcome,
     TopicRef,
 };
-use crate::handle::{ControllerConfig, ControllerError, ControllerHandle};
+use crate::config::ControllerConfig;
+use crate::error::ControllerError;
+use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
+use crate::image::record::MetadataRecord;
 use crate::image::topics::NO_LEADER;
 use crate::raft::mem_store::MemStore;
 use crate::raft::propose::RECORDS_PER_ENTRY_MAX;
 use crate::raft::sled_store::SledStore;
 use crate::raft::store::RaftStore;
-use crate::record::MetadataRecord;
 use crate::record::encoding::encode_entry;
 use crate::testing::{block_on, new_topic, register_and_unfence, start_alone};
 

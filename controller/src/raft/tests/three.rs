@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 
 use super::member;
 use crate::command::{Command, CreateTopics, Outcome, RegisterBroker};
-use crate::handle::{ControllerConfig, ControllerError};
+use crate::config::ControllerConfig;
+use crate::error::ControllerError;
 use crate::image::MetadataImage;
 use crate::raft::mem_store::MemStore;
 use crate::raft::node::Node;

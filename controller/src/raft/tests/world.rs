@@ -11,7 +11,8 @@ use raft::StateRole;
 use raft::eraftpb::MessageType;
 
 use crate::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
-use crate::handle::{ControllerConfig, ControllerError};
+use crate::config::ControllerConfig;
+use crate::error::ControllerError;
 use crate::image::configs::ConfigResource;
 use crate::image::voters::Voter;
 use crate::image::{LogPosition, MetadataImage};

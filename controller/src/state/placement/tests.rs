@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
-use crate::record::MetadataRecord;
+use crate::image::record::MetadataRecord;
 
 /// Brokers by id: rack and whether it is fenced.
 fn brokers() -> impl Strategy<Value = BTreeMap<i32, (Option<u8>, bool)>> {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::acl::{AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, word};
-use crate::command::{ApiError, HeartbeatState, Outcome};
+use crate::command::{HeartbeatState, Outcome};
+use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::client_quotas::QuotaEntity;
+use crate::image::record::MetadataRecord;
 use crate::image::topics::LEADER_RECOVERING;
-use crate::record::MetadataRecord;
 
 #[expect(clippy::too_many_lines, reason = "a table with a row for each outcome")]
 pub(super) fn outcome(outcome: &Outcome) -> String {

@@ -18,7 +18,7 @@ use tests::transactions::Producer;
 
 use super::decompression::{append, plain_batch, zstd_bomb};
 use super::revocation::{SMALL_INTERNAL_TOPICS, grant};
-use broker::security::{Operation, Resource};
+use broker_security::{Operation, Resource};
 
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";

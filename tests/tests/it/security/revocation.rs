@@ -1,6 +1,6 @@
 //! A request that waits is authorized again before it returns data.
 
-use broker::security::{Operation, Resource};
+use broker_security::{Operation, Resource};
 use protocol_codec::messages::{
     api_versions, create_acls, delete_acls, describe_groups, fetch, join_group, share_fetch,
     sync_group,

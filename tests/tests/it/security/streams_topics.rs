@@ -1,6 +1,6 @@
 //! A streams group creates its internal topics with the permissions and the quota of the member (KIP-1071).
 
-use broker::security::{Operation, Resource};
+use broker_security::{Operation, Resource};
 use protocol_codec::messages::alter_client_quotas::{self, EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::streams_group_heartbeat::{
     Request, Subtopology, TopicInfo, Topology,

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker::config::{BrokerConfig, Sources};
-use broker::security::tls::ClientTls;
+use broker_config::{BrokerConfig, Sources};
+use broker_security::tls::ClientTls;
 use rustls::crypto::aws_lc_rs::{default_provider, sign};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -99,7 +99,7 @@ fn who_may_write_any_topic_may_do_it_idempotently() {
             acls,
             Operation::IdempotentWrite,
             ResourceType::Cluster,
-            crate::security::CLUSTER_NAME,
+            broker_security::CLUSTER_NAME,
         )
     };
     let (may, said) = told(&["alice allow WRITE TOPIC orders"]);

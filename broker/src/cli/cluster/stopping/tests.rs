@@ -1,7 +1,8 @@
 //! What `--can-stop` says of clusters in all states.
 
+use broker_client::admin::quorum::{Member, Quorum};
+
 use super::*;
-use crate::admin::quorum::{Member, Quorum};
 use crate::cli::cluster::view::BrokerView;
 
 /// Three nodes that are both broker and controller, and a partition on all of them.

@@ -1,5 +1,6 @@
 //! Keys and values of records, as what they are.
 
+use broker_config::settings::shown;
 use bytes::Bytes;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::coordinator_records::{consumer_offsets, share_group_state, transaction_state};
@@ -9,7 +10,6 @@ use protocol_codec::records::RecordView;
 
 use super::Decoder;
 use crate::cli::output::Value;
-use crate::config::settings::shown;
 
 type Named = Vec<(&'static str, Value)>;
 

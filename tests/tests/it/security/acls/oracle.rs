@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use broker::config::Exceptions;
-use broker::security::Principal;
-use broker::security::standard::{AclIndex, Client};
-use broker::security::{Decision, Operation, ResourceType};
+use broker_common::principal::Principal;
+use broker_config::Exceptions;
+use broker_security::standard;
+use broker_security::standard::{AclIndex, Client};
+use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{
     AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, word,
 };
@@ -108,11 +109,11 @@ impl Script {
         let client = Client { principal: &principal, address: host.parse().unwrap() };
         let is_allowed = if numbers.below(4) == 0 {
             writeln!(self.input, "any {asked}").unwrap();
-            exceptions.allow_any(index, client, operation, kind)
+            standard::allow_any(exceptions, index, client, operation, kind)
         } else {
             writeln!(self.input, "ask {asked} {name}").unwrap();
             let found = index.find(client, operation, kind, name);
-            exceptions.judge(found).decision() == Decision::Allowed
+            standard::judge(exceptions, found).decision() == Decision::Allowed
         };
         self.ours.push_str(if is_allowed { "ALLOWED\n" } else { "DENIED\n" });
     }

@@ -1,7 +1,8 @@
 //! The table of served APIs, as far as Kafka has it too: what is asked before a request is answered.
 
-use broker::dispatch::{APIS, Api, Question, Serves};
-use broker::security::ResourceType;
+use broker_security::ResourceType;
+use broker_server::api::check::Question;
+use broker_server::api::{APIS, Api, Serves};
 use protocol_codec::ApiKey;
 use std::ops::RangeInclusive;
 

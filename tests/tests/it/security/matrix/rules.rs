@@ -2,8 +2,8 @@
 
 use super::caller::Own;
 use super::rows::Row;
-use broker::dispatch::Question;
-use broker::security::{CLUSTER_NAME, ResourceType};
+use broker_security::{CLUSTER_NAME, ResourceType};
+use broker_server::api::check::Question;
 use protocol_codec::messages::{
     create_acls, create_topics, describe_groups, describe_transactions, init_producer_id,
 };

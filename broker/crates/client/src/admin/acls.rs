@@ -1,0 +1,162 @@
+//! Access control entries: which there are, new ones, and taking some back.
+
+use std::sync::Arc;
+
+use controller::acl::{
+    ALLOW, ANY, AclBinding, AclBindingFilter, OPERATIONS, PREFIXED, RESOURCE_TYPES, word,
+};
+use protocol_codec::messages::create_acls::AclCreation;
+use protocol_codec::messages::delete_acls::DeleteAclsFilter;
+use protocol_codec::messages::{create_acls, delete_acls, describe_acls};
+use serde::Serialize;
+
+use crate::cluster::{Cluster, ClusterError, To, check};
+
+/// An entry in words.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Acl {
+    pub principal: String,
+    /// Otherwise it forbids, whatever else allows.
+    #[serde(rename = "allow")]
+    pub allows: bool,
+    /// `Read`, `DescribeConfigs`, `All`.
+    pub operation: String,
+    /// `topic`, `group`, `transactional_id`, `cluster`.
+    pub resource: String,
+    pub name: String,
+    /// It speaks of all names that begin so.
+    #[serde(rename = "prefixed")]
+    pub is_prefixed: bool,
+    pub host: String,
+}
+
+impl From<&AclBinding> for Acl {
+    fn from(acl: &AclBinding) -> Self {
+        Self {
+            principal: acl.principal.to_string(),
+            allows: acl.permission_type == ALLOW,
+            operation: operation_name(acl.operation),
+            resource: word(RESOURCE_TYPES, acl.resource_type).to_lowercase(),
+            name: acl.resource_name.to_string(),
+            is_prefixed: acl.pattern_type == PREFIXED,
+            host: acl.host.to_string(),
+        }
+    }
+}
+
+/// `DescribeConfigs`, as Kafka's tools write it.
+pub fn operation_name(code: i8) -> String {
+    let pascal = |part: &str| {
+        let (first, rest) = part.split_at(part.len().min(1));
+        first.to_owned() + &rest.to_lowercase()
+    };
+    word(OPERATIONS, code).split('_').map(pascal).collect()
+}
+
+/// A filter that means every entry.
+pub fn any() -> AclBindingFilter {
+    AclBindingFilter {
+        resource_type: ANY,
+        pattern_type: ANY,
+        operation: ANY,
+        permission_type: ANY,
+        ..Default::default()
+    }
+}
+
+/// A filter that means exactly this entry.
+pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
+    AclBindingFilter {
+        resource_type: acl.resource_type,
+        resource_name: Some(acl.resource_name.clone()),
+        pattern_type: acl.pattern_type,
+        principal: Some(acl.principal.clone()),
+        host: Some(acl.host.clone()),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    }
+}
+
+/// What is asked for the entries that a filter means.
+fn request(filter: &AclBindingFilter) -> describe_acls::Request {
+    let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
+    describe_acls::Request {
+        resource_type_filter: filter.resource_type,
+        resource_name_filter: text(&filter.resource_name),
+        pattern_type_filter: filter.pattern_type,
+        principal_filter: text(&filter.principal),
+        host_filter: text(&filter.host),
+        operation: filter.operation,
+        permission_type: filter.permission_type,
+    }
+}
+
+/// What an answer says.
+fn read(answer: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterError> {
+    check(answer.error_code, answer.error_message.as_deref())?;
+    let acls = answer.resources.iter().flat_map(|resource| {
+        resource.acls.iter().map(|acl| AclBinding {
+            resource_type: resource.resource_type,
+            resource_name: Arc::from(&*resource.resource_name),
+            pattern_type: resource.pattern_type,
+            principal: Arc::from(&*acl.principal),
+            host: Arc::from(&*acl.host),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        })
+    });
+    Ok(acls.collect())
+}
+
+/// The entries that a filter means.
+pub async fn find(
+    cluster: &Cluster,
+    filter: &AclBindingFilter,
+) -> Result<Vec<AclBinding>, ClusterError> {
+    let request = request(filter);
+    cluster.persist(|| async { read(&cluster.ask(To::Any, &request).await?) }).await
+}
+
+/// Adds entries; those that are there stay.
+///
+/// # Errors
+/// The first that was refused. Others may have been added.
+pub async fn add(cluster: &Cluster, acls: &[AclBinding]) -> Result<(), ClusterError> {
+    let creation = |acl: &AclBinding| AclCreation {
+        resource_type: acl.resource_type,
+        resource_name: (&*acl.resource_name).into(),
+        resource_pattern_type: acl.pattern_type,
+        principal: (&*acl.principal).into(),
+        host: (&*acl.host).into(),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    };
+    let request = create_acls::Request { creations: acls.iter().map(creation).collect() };
+    let ask = || async {
+        let answer = cluster.ask(To::Controller, &request).await?;
+        let mut all = answer.results.iter();
+        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    };
+    cluster.persist(ask).await
+}
+
+/// Takes back all entries that these filters mean.
+pub async fn remove(cluster: &Cluster, filters: &[AclBindingFilter]) -> Result<(), ClusterError> {
+    let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
+    let filter = |filter: &AclBindingFilter| DeleteAclsFilter {
+        resource_type_filter: filter.resource_type,
+        resource_name_filter: text(&filter.resource_name),
+        pattern_type_filter: filter.pattern_type,
+        principal_filter: text(&filter.principal),
+        host_filter: text(&filter.host),
+        operation: filter.operation,
+        permission_type: filter.permission_type,
+    };
+    let request = delete_acls::Request { filters: filters.iter().map(filter).collect() };
+    let ask = || async {
+        let answer = cluster.ask(To::Controller, &request).await?;
+        let mut all = answer.filter_results.iter();
+        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    };
+    cluster.persist(ask).await
+}

@@ -1,0 +1,250 @@
+//! Groups of all kinds that read: which there are, who is in them, and how far they have read.
+
+mod changes;
+mod lag;
+mod share;
+mod streams;
+
+use std::collections::BTreeMap;
+
+use protocol_codec::data::{ConsumerProtocolAssignment, decode_with_version};
+use protocol_codec::messages::{consumer_group_describe, describe_groups, list_groups};
+use protocol_codec::{ErrorCode, StrBytes};
+use serde::Serialize;
+use storage::TopicPartition;
+
+use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+
+pub use self::changes::{commit, delete};
+pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
+
+/// A group among others. Brokers older than Kafka 3.8 do not tell the type, those older than 2.6 not the state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GroupListing {
+    pub group: String,
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    pub state: Option<String>,
+    /// What its members have in common: `consumer`, `connect`. Empty where offsets were committed without any.
+    pub protocol: String,
+}
+
+impl GroupListing {
+    /// Whether it has a lag. Other groups, such as Connect's workers, read no partitions, or not by offsets.
+    pub fn reads_partitions(&self) -> bool {
+        matches!(&*self.protocol, "consumer" | "share" | "streams" | "")
+    }
+}
+
+/// By which protocol a group is led. Each has requests of its own, which do not know the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupKind {
+    Consumer,
+    Classic,
+    Share,
+    Streams,
+}
+
+/// Who is in a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GroupDescription {
+    pub group: String,
+    /// None: there is no such group.
+    #[serde(rename = "type")]
+    pub kind: Option<GroupKind>,
+    /// `Dead`: there is no such group, or it has just ended.
+    pub state: String,
+    /// Who has distributed the partitions.
+    pub assignor: String,
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Member {
+    pub member: String,
+    /// `group.instance.id`, of static members.
+    pub instance: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// What it reads, by topic.
+    pub assigned: BTreeMap<String, Vec<i32>>,
+}
+
+/// The state of a group that is not there.
+const DEAD: &str = "Dead";
+
+impl GroupDescription {
+    /// The members that read a partition: in a share group often several.
+    pub fn readers(&self, partition: &TopicPartition) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| {
+            let assigned = member.assigned.get(&*partition.topic);
+            assigned.is_some_and(|numbers| numbers.contains(&partition.partition))
+        })
+    }
+
+    /// Everything that its members read.
+    pub fn assigned(&self) -> impl Iterator<Item = TopicPartition> {
+        let topics = self.members.iter().flat_map(|member| &member.assigned);
+        topics.flat_map(|(topic, numbers)| {
+            numbers.iter().map(|number| TopicPartition::new(topic.as_str(), *number))
+        })
+    }
+
+    /// Whether there is such a group. Offsets may be committed to one that is not there yet.
+    pub fn is_there(&self) -> bool {
+        self.state != DEAD
+    }
+}
+
+/// All groups that may be seen, by name.
+///
+/// # Errors
+/// A broker that does not answer: its groups would be missing.
+pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> {
+    let ask = || async {
+        let request = list_groups::Request::default();
+        let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
+        let mut groups = BTreeMap::new();
+        for answer in cluster.ask_each(requests).await.into_values() {
+            let answer = answer?;
+            check(answer.error_code, None)?;
+            // A group that has just moved may be listed by two.
+            groups.extend(answer.groups.iter().map(|one| (one.group_id.to_string(), listing(one))));
+        }
+        Ok(groups.into_values().collect())
+    };
+    cluster.persist(ask).await
+}
+
+fn listing(said: &list_groups::ListedGroup) -> GroupListing {
+    let told = |text: &StrBytes| Some(text.to_string()).filter(|text| !text.is_empty());
+    GroupListing {
+        group: said.group_id.to_string(),
+        kind: told(&said.group_type).map(|kind| kind.to_lowercase()),
+        state: told(&said.group_state),
+        protocol: said.protocol_type.to_string(),
+    }
+}
+
+/// Who is in a group. One that is not there has nobody in it, which is no error.
+pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription, ClusterError> {
+    let mut described = cluster.persist(|| describe_consumer(cluster, group)).await;
+    if is_other(&described) {
+        described = cluster.persist(|| describe_classic(cluster, group)).await;
+    }
+    if is_other(&described) {
+        described = cluster.persist(|| share::describe(cluster, group)).await;
+    }
+    if is_other(&described) {
+        described = cluster.persist(|| streams::describe(cluster, group)).await;
+    }
+    if is_other(&described) {
+        return Ok(GroupDescription {
+            group: group.to_owned(),
+            kind: None,
+            state: DEAD.to_owned(),
+            assignor: String::new(),
+            members: Vec::new(),
+        });
+    }
+    described
+}
+
+/// Whether a group was asked for as one of a kind that it is not, or that the cluster does not have.
+fn is_other(described: &Result<GroupDescription, ClusterError>) -> bool {
+    let Err(error) = described else { return false };
+    let code = error.code();
+    let is_unknown =
+        matches!(code, Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion));
+    is_unknown || matches!(error, ClusterError::Unsupported { .. })
+}
+
+/// The same for who looks after groups of consumers alone.
+///
+/// # Errors
+/// It is of another kind.
+pub async fn describe_consumers(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<GroupDescription, ClusterError> {
+    let described = describe(cluster, group).await?;
+    let kind = match described.kind {
+        Some(GroupKind::Share) => "share",
+        Some(GroupKind::Streams) => "streams",
+        Some(GroupKind::Consumer | GroupKind::Classic) | None => return Ok(described),
+    };
+    let message = format!(
+        "group {group} is a {kind} group, and Kafka's kafka-{kind}-groups.sh looks after those, as barnabas group does"
+    );
+    Err(ClusterError::Refused { code: ErrorCode::GroupIdNotFound, message: Some(message) })
+}
+
+/// A group whose coordinator assigns (KIP-848).
+async fn describe_consumer(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<GroupDescription, ClusterError> {
+    let group_ids = vec![group.into()];
+    let request = consumer_group_describe::Request { group_ids, ..Default::default() };
+    let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
+    let said = answer.groups.into_iter().next().unwrap_or_default();
+    check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
+    let member = |said: consumer_group_describe::Member| Member {
+        member: said.member_id.to_string(),
+        instance: said.instance_id.map(|id| id.to_string()),
+        client_id: said.client_id.to_string(),
+        host: host(&said.client_host),
+        assigned: (said.assignment.topic_partitions.into_iter())
+            .map(|one| (one.topic_name.to_string(), one.partitions))
+            .collect(),
+    };
+    Ok(GroupDescription {
+        group: group.to_owned(),
+        kind: Some(GroupKind::Consumer),
+        state: said.group_state.to_string(),
+        assignor: said.assignor_name.to_string(),
+        members: said.members.into_iter().map(member).collect(),
+    })
+}
+
+/// A group one of whose members assigns.
+async fn describe_classic(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<GroupDescription, ClusterError> {
+    let request = describe_groups::Request { groups: vec![group.into()], ..Default::default() };
+    let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
+    let said = answer.groups.into_iter().next().unwrap_or_default();
+    check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
+    let member = |said: describe_groups::DescribedGroupMember| {
+        // Members of other protocols, such as Connect's workers, read no partitions.
+        let assigned = decode_with_version::<ConsumerProtocolAssignment>(said.member_assignment);
+        let assigned = assigned.map(|(assigned, _)| assigned.assigned_partitions);
+        Member {
+            member: said.member_id.to_string(),
+            instance: said.group_instance_id.map(|id| id.to_string()),
+            client_id: said.client_id.to_string(),
+            host: host(&said.client_host),
+            assigned: (assigned.unwrap_or_default().into_iter())
+                .map(|one| (one.topic.to_string(), one.partitions))
+                .collect(),
+        }
+    };
+    Ok(GroupDescription {
+        group: group.to_owned(),
+        kind: Some(GroupKind::Classic).filter(|_| &*said.group_state != DEAD),
+        state: said.group_state.to_string(),
+        assignor: said.protocol_data.to_string(),
+        members: said.members.into_iter().map(member).collect(),
+    })
+}
+
+/// Java writes an address with a slash before it.
+fn host(said: &str) -> String {
+    said.trim_start_matches('/').to_owned()
+}
+
+fn about(error: ClusterError, group: &str) -> ClusterError {
+    error.about(&format!("group {group}"))
+}

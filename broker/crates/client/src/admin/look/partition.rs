@@ -1,0 +1,364 @@
+//! Looking into one partition: committed records only, and of what is large no more than is shown.
+
+use std::io;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
+use protocol_codec::records::BatchHeader;
+use protocol_codec::records::compression::DecompressError;
+use protocol_codec::wire::Records;
+use storage::TopicPartition;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
+
+use super::{Part, Record, Wanted};
+use crate::admin::asking::by_leader;
+use crate::admin::offsets::not_led;
+use crate::cluster::{Broker, Cluster, ClusterError, check};
+use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
+use crate::list_offsets::Isolation;
+use crate::registry;
+
+/// What is fetched at a time. A larger batch comes alone and whole.
+const FETCH_BYTES: i32 = 256 << 10;
+
+/// What that may decompress to. A visitor of the page chooses the topic, and others what is in it.
+const PLAIN_BYTES_MAX: usize = 64 << 20;
+
+/// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
+const DECOMPRESSIONS_MAX: usize = 2;
+
+/// A record's headers are kept until there are this many or they take this many bytes.
+const HEADERS_MAX: usize = 100;
+const HEADER_BYTES_MAX: usize = 8 << 10;
+
+/// The bytes that are kept of one header key or value.
+const HEADER_PART_BYTES: usize = 1024;
+
+/// The limits for reading one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// Fetched and decompressed bytes.
+    pub(super) read_bytes: usize,
+    /// The memory of the returned records.
+    pub(super) kept_bytes: usize,
+}
+
+/// Offsets from one up to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) from: i64,
+    pub(super) to: i64,
+}
+
+/// What a look has found.
+#[derive(Debug)]
+pub(super) struct Seen {
+    pub(super) partition: i32,
+    /// All of this was looked at.
+    pub(super) span: Span,
+    pub(super) records: Vec<Record>,
+    pub(super) looked_at: usize,
+    /// Fetched and decompressed bytes.
+    pub(super) bytes: usize,
+    /// The memory of `records`.
+    pub(super) kept_bytes: usize,
+    /// There is nothing more this way, at the moment.
+    pub(super) is_last: bool,
+}
+
+/// When a look ends; the next one goes on there.
+#[derive(Clone, Copy, Debug)]
+enum End {
+    /// With the wanted number of records, or at a limit.
+    Enough,
+    /// As soon as it is clear that the whole span exceeds a limit.
+    TooLarge,
+}
+
+/// Looks from the beginning of the span on, until there are enough records.
+pub(super) async fn look_on(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: Span,
+    wanted: &Wanted,
+    limits: Limits,
+) -> Result<Seen, ClusterError> {
+    look(broker, partition, span, wanted, limits, End::Enough).await
+}
+
+/// Looks at the end of the span, and as far back as one look may go.
+pub(super) async fn look_back(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: Span,
+    wanted: &Wanted,
+    limits: Limits,
+) -> Result<Seen, ClusterError> {
+    let mut span = span;
+    loop {
+        let seen = look(broker, partition, span, wanted, limits, End::TooLarge).await?;
+        let length = span.to - span.from;
+        // Behind an open transaction there is nothing to be seen yet.
+        if seen.span.to >= span.to || seen.is_last || length <= 1 {
+            return Ok(Seen { span, is_last: false, ..seen });
+        }
+        span.from = span.to - fitting(&seen, limits.read_bytes).clamp(1, length / 2);
+    }
+}
+
+/// How many offsets are likely to fit into so many bytes, if they are like those that were seen.
+fn fitting(seen: &Seen, bytes: usize) -> i64 {
+    let offsets = usize::try_from(seen.span.to - seen.span.from).unwrap_or_default();
+    i64::try_from(offsets.saturating_mul(bytes) / seen.bytes.max(1)).unwrap_or(i64::MAX)
+}
+
+async fn look(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: Span,
+    wanted: &Wanted,
+    limits: Limits,
+    end: End,
+) -> Result<Seen, ClusterError> {
+    let number = partition.partition;
+    let mut seen = Seen {
+        partition: number,
+        span: Span { from: span.from, to: span.from },
+        records: Vec::new(),
+        looked_at: 0,
+        bytes: 0,
+        kept_bytes: 0,
+        is_last: false,
+    };
+    let records_max = wanted.records;
+    let is_full = move |seen: &Seen| {
+        seen.kept_bytes >= limits.kept_bytes
+            || matches!(end, End::Enough) && seen.records.len() >= records_max
+    };
+    let goes_on = |seen: &Seen| match end {
+        End::Enough => seen.bytes < limits.read_bytes,
+        End::TooLarge => seen.bytes == 0 || fitting(seen, limits.read_bytes) >= span.to - span.from,
+    };
+    while seen.span.to < span.to && !is_full(&seen) && goes_on(&seen) {
+        let data = fetch(broker, partition, seen.span.to).await?;
+        seen.bytes += data.records.as_ref().map_or(0, Records::len);
+        let before = seen.span.to;
+        let wanted = wanted.clone();
+        let work = move || read(data, span.to, &wanted, is_full, &mut seen).map(|()| seen);
+        seen = decompress(work).await?;
+        if seen.span.to == before {
+            seen.is_last = true;
+            break;
+        }
+    }
+    Ok(seen)
+}
+
+/// Runs `work` on one of a few dedicated threads, which exit when they are idle.
+///
+/// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
+/// grow with the number of threads.
+async fn decompress(
+    work: impl FnOnce() -> Result<Seen, ClusterError> + Send + 'static,
+) -> Result<Seen, ClusterError> {
+    static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
+    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread()
+            .max_blocking_threads(DECOMPRESSIONS_MAX)
+            .thread_name("console")
+            .build()
+    });
+    let failed = |error: String| ClusterError::Refused {
+        code: ErrorCode::UnknownServerError,
+        message: Some(format!("failed to read records: {error}")),
+    };
+    let threads = THREADS.as_ref().map_err(|error| failed(error.to_string()))?;
+    // The permit keeps the work of cancelled requests from piling up in the pool's queue.
+    let permit = PERMITS.acquire().await;
+    let task = threads.spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.map_err(|error| failed(error.to_string()))?
+}
+
+/// One record with all that is in it; none where it was cleaned away or belongs to no committed transaction.
+pub async fn whole(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<Option<Record>, ClusterError> {
+    let wanted =
+        Wanted { records: 1, text: String::new(), part_bytes: usize::MAX, schema_bytes: 0 };
+    let span = Span { from: offset, to: offset.saturating_add(1) };
+    let look_once = || async {
+        let leaders = by_leader(cluster, std::slice::from_ref(partition)).await?;
+        let leader = leaders.into_keys().next().ok_or_else(|| not_led(partition))?;
+        let broker = cluster.broker(leader).await?;
+        let limits = Limits { read_bytes: 1, kept_bytes: 1 };
+        Ok(look(&broker, partition, span, &wanted, limits, End::Enough).await?.records.pop())
+    };
+    cluster.persist(look_once).await
+}
+
+async fn fetch(
+    broker: &Broker,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<PartitionData, ClusterError> {
+    /// The newest version that names topics, which older brokers know too.
+    const BY_NAME: i16 = 12;
+    const READ_COMMITTED: i8 = 1;
+    let wanted = FetchPartition {
+        partition: partition.partition,
+        fetch_offset: offset,
+        partition_max_bytes: FETCH_BYTES,
+        ..Default::default()
+    };
+    let topic = FetchTopic {
+        topic: (&*partition.topic).into(),
+        partitions: vec![wanted],
+        ..Default::default()
+    };
+    let request = fetch::Request {
+        replica_id: -1,
+        max_bytes: FETCH_BYTES,
+        isolation_level: READ_COMMITTED,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let answer = broker.call_up_to(BY_NAME, &request).await?;
+    check(answer.error_code, None)?;
+    let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let data = data.unwrap_or_default();
+    check(data.error_code, None)?;
+    Ok(data)
+}
+
+/// Takes what is wanted out of an answer, and moves on to where it ends.
+fn read(
+    data: PartitionData,
+    end: i64,
+    wanted: &Wanted,
+    is_full: impl Fn(&Seen) -> bool,
+    seen: &mut Seen,
+) -> Result<(), ClusterError> {
+    let (partition, from) = (seen.partition, seen.span.to);
+    let unreadable = |error: UnreadableRecords| ClusterError::Refused {
+        code: ErrorCode::InvalidRecord,
+        message: Some(format!("partition {partition}, from offset {from} on: {error}")),
+    };
+    let fetched =
+        Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;
+    let mut records = fetched.records_within(PLAIN_BYTES_MAX);
+    while !is_full(seen) {
+        match records.next_record() {
+            Ok(Some(record)) => {
+                seen.looked_at += 1;
+                seen.span.to = record.offset + 1;
+                if has(&record, wanted.text.as_bytes()) {
+                    let record = kept(&record, wanted);
+                    seen.kept_bytes += memory(&record);
+                    seen.records.push(record);
+                }
+                continue;
+            }
+            Ok(None) => seen.span.to = fetched.next_offset.min(end),
+            // The next fetch starts at this batch and has the whole limit for it.
+            Err(UnreadableRecords::Decompress(DecompressError::TooLarge { .. }))
+                if seen.span.to > from => {}
+            Err(error @ UnreadableRecords::Decompress(DecompressError::TooLarge { .. })) => {
+                let batch = records.batch().ok_or_else(|| unreadable(error))?;
+                seen.span.to = batch.next_offset().min(end);
+                seen.records.push(placeholder(partition, from, batch));
+            }
+            Err(error) => return Err(unreadable(error)),
+        }
+        break;
+    }
+    seen.bytes += records.decompressed_bytes();
+    Ok(())
+}
+
+/// Returns a record that stands for the part of a batch, from `offset` on, that is too large to decompress.
+fn placeholder(partition: i32, offset: i64, batch: &BatchHeader) -> Record {
+    let (last, limit) = (batch.last_offset(), PLAIN_BYTES_MAX >> 20);
+    let note = format!(
+        "Offsets {offset} to {last} are not shown because their batch decompresses to more than {limit} MiB. Use barnabas consume to read them."
+    );
+    let timestamp = batch.max_timestamp;
+    Record {
+        partition,
+        offset,
+        timestamp,
+        key: None,
+        value: None,
+        headers: Vec::new(),
+        note: Some(note),
+    }
+}
+
+/// Returns the approximate memory of a record in bytes.
+fn memory(record: &Record) -> usize {
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| size_of_val(header) + header.0.len() + length(header.1.as_ref()));
+    size_of::<Record>()
+        + length(record.key.as_ref())
+        + length(record.value.as_ref())
+        + headers.sum::<usize>()
+}
+
+fn length(part: Option<&Part>) -> usize {
+    part.map_or(0, |part| part.beginning.len())
+}
+
+fn has(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
+    let is_in = |part: Option<&[u8]>| {
+        part.is_some_and(|part| part.windows(text.len()).any(|window| window == text))
+    };
+    let mut headers = record.headers;
+    text.is_empty()
+        || is_in(record.key)
+        || is_in(record.value)
+        || headers.any(|one| is_in(Some(one.key)) || is_in(one.value))
+}
+
+fn kept(record: &ConsumerRecord<'_>, wanted: &Wanted) -> Record {
+    let prefix = |part: &[u8], bytes: usize| Part {
+        beginning: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
+        size: part.len(),
+    };
+    let part = |part: &[u8]| {
+        let has_schema =
+            part.first() == Some(&registry::MAGIC) && part.len() <= wanted.schema_bytes;
+        prefix(part, if has_schema { part.len() } else { wanted.part_bytes })
+    };
+    let (mut headers, mut header_bytes) = (Vec::new(), 0);
+    for header in record.headers.take(HEADERS_MAX) {
+        if header_bytes >= HEADER_BYTES_MAX || header.key.len() > HEADER_PART_BYTES {
+            break;
+        }
+        let value = header.value.map(|value| prefix(value, HEADER_PART_BYTES));
+        header_bytes += header.key.len() + length(value.as_ref());
+        headers.push((String::from_utf8_lossy(header.key).into_owned(), value));
+    }
+    let (shown, all) = (headers.len(), record.headers.len());
+    Record {
+        partition: record.partition,
+        offset: record.offset,
+        timestamp: record.timestamp_ms,
+        key: record.key.map(part),
+        value: record.value.map(part),
+        headers,
+        note: (shown < all).then(|| {
+            format!(
+                "Only {shown} of {all} headers are shown. Use barnabas consume to read all of them."
+            )
+        }),
+    }
+}

@@ -1,0 +1,260 @@
+//! A record as JSON: one object, on one line.
+//!
+//! Whoever reads it again has the same record, byte for byte: what is no text is `{"base64": "..."}`, and nothing
+//! (`null`) is told from what is empty (`""`).
+
+use std::borrow::Cow;
+use std::fmt;
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use protocol_codec::records::Header;
+use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
+
+use crate::consumer::ConsumerRecord;
+use crate::registry::SchemaRef;
+
+/// A key or a value as it is shown.
+#[derive(Clone, Copy, Debug)]
+pub enum Shown<'a> {
+    AsItIs(Option<&'a [u8]>),
+    /// A schema has made this of it.
+    Json(&'a str),
+}
+
+/// Appends a record of a topic, without the end of the line.
+pub fn write(
+    out: &mut Vec<u8>,
+    topic: &str,
+    record: &ConsumerRecord<'_>,
+    shown: (Shown<'_>, Shown<'_>),
+) {
+    write_open(out, topic, record, shown);
+    out.push(b'}');
+}
+
+/// The same with the schemas of key and value, by which others can write the same bytes again. None: they are shown as
+/// they are.
+pub fn write_with_schemas(
+    out: &mut Vec<u8>,
+    topic: &str,
+    record: &ConsumerRecord<'_>,
+    shown: (Shown<'_>, Shown<'_>),
+    (of_key, of_value): (Option<SchemaRef>, Option<SchemaRef>),
+) {
+    write_open(out, topic, record, shown);
+    // Neither names nor numbers can fail, nor can memory.
+    out.extend_from_slice(b",\"key_schema\":");
+    let _ = serde_json::to_writer(&mut *out, &of_key);
+    out.extend_from_slice(b",\"value_schema\":");
+    let _ = serde_json::to_writer(&mut *out, &of_value);
+    out.push(b'}');
+}
+
+fn write_open(
+    out: &mut Vec<u8>,
+    topic: &str,
+    record: &ConsumerRecord<'_>,
+    (key, value): (Shown<'_>, Shown<'_>),
+) {
+    let ConsumerRecord { partition, offset, timestamp_ms, .. } = record;
+    out.extend_from_slice(b"{\"topic\":");
+    text(out, topic);
+    // Writing to memory cannot fail.
+    let _ = write!(
+        out,
+        ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp_ms},\"key\":"
+    );
+    shown(out, key);
+    out.extend_from_slice(b",\"value\":");
+    shown(out, value);
+    out.extend_from_slice(b",\"headers\":[");
+    for (at, header) in record.headers.enumerate() {
+        out.extend_from_slice(if at == 0 { b"{\"key\":" } else { b",{\"key\":" });
+        bytes(out, Some(header.key));
+        out.extend_from_slice(b",\"value\":");
+        bytes(out, header.value);
+        out.push(b'}');
+    }
+    out.push(b']');
+}
+
+fn shown(out: &mut Vec<u8>, field: Shown<'_>) {
+    match field {
+        Shown::AsItIs(field) => bytes(out, field),
+        Shown::Json(json) => out.extend_from_slice(json.as_bytes()),
+    }
+}
+
+fn bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    match bytes.map(std::str::from_utf8) {
+        None => out.extend_from_slice(b"null"),
+        Some(Ok(said)) => text(out, said),
+        Some(Err(_)) => {
+            out.extend_from_slice(b"{\"base64\":\"");
+            let encoded = BASE64_STANDARD.encode(bytes.unwrap_or_default());
+            out.extend_from_slice(encoded.as_bytes());
+            out.extend_from_slice(b"\"}");
+        }
+    }
+}
+
+fn text(out: &mut Vec<u8>, text: &str) {
+    // A string has no way to fail, nor has memory.
+    let _ = serde_json::to_writer(out, text);
+}
+
+/// A record as somebody wants it written. Fields that say where it was are taken and mean nothing, so that it may go
+/// elsewhere; any other name is a mistake, which must not cost a record its key.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JsonRecord<'a> {
+    #[serde(borrow, rename = "topic")]
+    _topic: Option<Cow<'a, str>>,
+    #[serde(rename = "offset")]
+    _offset: Option<i64>,
+    pub partition: Option<i32>,
+    /// In ms.
+    pub timestamp: Option<i64>,
+    #[serde(borrow, default)]
+    pub key: Option<JsonBytes<'a>>,
+    /// Has to be there, even if it is null: a misspelled name must not delete what is under the key.
+    #[serde(borrow, deserialize_with = "Option::deserialize")]
+    pub value: Option<JsonBytes<'a>>,
+    #[serde(borrow, default)]
+    pub headers: Vec<JsonHeader<'a>>,
+    /// Where they were written by a schema, key and value are no bytes, though they may look like them.
+    pub key_schema: Option<SchemaRef>,
+    pub value_schema: Option<SchemaRef>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JsonHeader<'a> {
+    #[serde(borrow)]
+    pub key: JsonBytes<'a>,
+    #[serde(borrow, deserialize_with = "Option::deserialize")]
+    pub value: Option<JsonBytes<'a>>,
+}
+
+/// Bytes out of a JSON text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JsonBytes<'a>(pub Cow<'a, [u8]>);
+
+impl JsonRecord<'_> {
+    /// The headers as batches take them.
+    pub fn headers(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(JsonHeader::as_header).collect()
+    }
+}
+
+impl JsonHeader<'_> {
+    pub fn as_header(&self) -> Header<'_> {
+        Header { key: &self.key.0, value: self.value.as_ref().map(|value| &*value.0) }
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for JsonBytes<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(BytesVisitor)
+    }
+}
+
+struct BytesVisitor;
+
+impl<'de> Visitor<'de> for BytesVisitor {
+    type Value = JsonBytes<'de>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string, null or {\"base64\": \"...\"}")
+    }
+
+    fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
+        Ok(JsonBytes(Cow::Borrowed(text.as_bytes())))
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(JsonBytes(Cow::Owned(text.as_bytes().to_vec())))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        if map.next_key::<Cow<'de, str>>()?.is_none_or(|key| key != "base64") {
+            let why = "an object is no bytes; --registry writes it by a schema, and jq '.value |= tojson' \
+                       makes a string of it";
+            return Err(A::Error::custom(why));
+        }
+        let encoded: Cow<'de, str> = map.next_value()?;
+        let decoded = BASE64_STANDARD.decode(encoded.as_bytes()).map_err(A::Error::custom)?;
+        match map.next_key::<Cow<'de, str>>()? {
+            None => Ok(JsonBytes(Cow::Owned(decoded))),
+            Some(other) => Err(A::Error::custom(format!("{other} beside base64"))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use protocol_codec::records::{BatchBuilder, BatchView};
+
+    use super::*;
+
+    type Field = Option<Vec<u8>>;
+
+    fn field() -> impl Strategy<Value = Field> {
+        let text = ".{0,9}".prop_map(String::into_bytes);
+        proptest::option::of(prop_oneof![text, proptest::collection::vec(any::<u8>(), 0..9)])
+    }
+
+    proptest! {
+        #[test]
+        fn a_record_is_the_same_behind_its_json(
+            key in field(),
+            value in field(),
+            headers in proptest::collection::vec((any::<Vec<u8>>(), field()), 0..4),
+            timestamp in 0..i64::MAX,
+        ) {
+            let headers: Vec<Header<'_>> =
+                headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
+            let mut builder = BatchBuilder::new();
+            builder.append(timestamp, key.as_deref(), value.as_deref(), &headers).unwrap();
+            let batch = builder.build().unwrap();
+            let view = BatchView::read(&batch).unwrap();
+            let record = view.records().unwrap().next().unwrap().unwrap();
+            let record = ConsumerRecord {
+                partition: 3,
+                offset: 7,
+                timestamp_ms: timestamp,
+                key: record.key,
+                value: record.value,
+                headers: record.headers,
+            };
+            let mut line = Vec::new();
+            let shown = (Shown::AsItIs(record.key), Shown::AsItIs(record.value));
+            write(&mut line, "t", &record, shown);
+            prop_assert!(!line.contains(&b'\n'));
+            let read: JsonRecord<'_> = serde_json::from_slice(&line).unwrap();
+            prop_assert_eq!((read.partition, read.timestamp), (Some(3), Some(timestamp)));
+            prop_assert_eq!(read.key.as_ref().map(|one| &*one.0), key.as_deref());
+            prop_assert_eq!(read.value.as_ref().map(|one| &*one.0), value.as_deref());
+            prop_assert_eq!(read.headers(), headers);
+        }
+    }
+
+    #[test]
+    fn what_is_written_by_hand_needs_a_value_only() {
+        let read = |text| serde_json::from_str::<JsonRecord<'_>>(text).map_err(|e| e.to_string());
+        let elsewhere = r#"{"value":"v","topic":"t","partition":1,"offset":2}"#;
+        assert_eq!(read(elsewhere).unwrap().value.unwrap().0, &b"v"[..]);
+        assert_eq!(read(r#"{"key":"k","value":null}"#).unwrap().value, None);
+        let error = |text| read(text).unwrap_err();
+        assert!(
+            error(r#"{"key":"k","valeu":"v"}"#).contains("unknown field `valeu`, expected one of")
+        );
+        assert!(error(r#"{"key":"k"}"#).contains("missing field `value`"));
+        assert!(error(r#"{"value":"v","headers":[{"name":"h","value":"v"}]}"#).contains("`key`"));
+        assert!(error(r#"{"value":{"id":1}}"#).contains("tojson"));
+        assert!(error(r#"{"value":1}"#).contains("expected a string, null or"));
+    }
+}

@@ -1,0 +1,92 @@
+//! Replicas that do not have all of their partition, and how much they have.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
+use protocol_codec::messages::metadata;
+use serde::Serialize;
+use storage::TopicPartition;
+
+use super::asking::by_topic;
+use crate::cluster::Cluster;
+
+/// A replica that is not in sync, on a broker that serves: it is catching up, or ought to be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Lacking {
+    pub topic: String,
+    pub partition: i32,
+    pub broker: i32,
+    /// On its disk. None: it does not answer, or who asks may not see it.
+    pub bytes: Option<i64>,
+    /// On the leader's.
+    pub leader_bytes: Option<i64>,
+}
+
+/// The replicas that are not in sync and ought to be: those that a reassignment is still adding are not there yet.
+pub fn missing<'a>(
+    replicas: &'a [i32],
+    in_sync: &'a [i32],
+    adding: &'a [i32],
+) -> impl Iterator<Item = i32> + 'a {
+    let is_missing = |id: &&i32| !in_sync.contains(id) && !adding.contains(id);
+    replicas.iter().filter(is_missing).copied()
+}
+
+/// The first replicas, by partition, that are not in sync in this answer.
+pub async fn lacking(cluster: &Cluster, said: &metadata::Response, most: usize) -> Vec<Lacking> {
+    let serves = |id: &&i32| said.brokers.iter().any(|one| one.node_id == **id);
+    let mut places = Vec::new();
+    for topic in &said.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        for one in &topic.partitions {
+            let partition = TopicPartition::new(name, one.partition_index);
+            let missing = one.replica_nodes.iter().filter(|id| !one.isr_nodes.contains(id));
+            let missing = missing.filter(serves);
+            places.extend(missing.map(|id| (partition.clone(), *id, one.leader_id)));
+        }
+    }
+    places.sort();
+    places.truncate(most);
+    let sizes = sizes(cluster, &places).await;
+    let size =
+        |broker: i32, partition: &TopicPartition| sizes.get(&(broker, partition.clone())).copied();
+    let lacking = places.into_iter().map(|(place, broker, leader)| Lacking {
+        bytes: size(broker, &place),
+        leader_bytes: size(leader, &place),
+        topic: place.topic.to_string(),
+        partition: place.partition,
+        broker,
+    });
+    lacking.collect()
+}
+
+/// What brokers have of partitions, as far as they say it.
+async fn sizes(
+    cluster: &Cluster,
+    places: &[(TopicPartition, i32, i32)],
+) -> BTreeMap<(i32, TopicPartition), i64> {
+    let mut wanted: BTreeMap<i32, BTreeSet<&TopicPartition>> = BTreeMap::new();
+    for (partition, follower, leader) in places {
+        for broker in [follower, leader].into_iter().filter(|id| **id >= 0) {
+            wanted.entry(*broker).or_default().insert(partition);
+        }
+    }
+    let topic =
+        |(topic, partitions): (&str, _)| DescribableLogDirTopic { topic: topic.into(), partitions };
+    let request = |partitions: BTreeSet<&TopicPartition>| describe_log_dirs::Request {
+        topics: Some(by_topic(partitions).into_iter().map(topic).collect()),
+    };
+    let requests = wanted.into_iter().map(|(id, partitions)| (id, request(partitions))).collect();
+    let mut sizes = BTreeMap::new();
+    for (broker, answer) in cluster.ask_each(requests).await {
+        let topics =
+            answer.into_iter().flat_map(|answer| answer.results).flat_map(|one| one.topics);
+        for topic in topics {
+            for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
+                let partition = TopicPartition::new(&*topic.name, one.partition_index);
+                sizes.insert((broker, partition), one.partition_size);
+            }
+        }
+    }
+    sizes
+}

@@ -1,0 +1,254 @@
+//! Topics: which there are, and what they are like.
+
+mod changes;
+
+use std::collections::{BTreeMap, HashMap};
+
+use broker_config::hint::nearest;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_log_dirs;
+use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
+use serde::Serialize;
+use storage::TopicPartition;
+
+use super::asking::{by_leader, by_topic};
+use super::configs::{self, Resource};
+use super::offsets::{self, At};
+use crate::cluster::{Cluster, ClusterError, check};
+
+pub use self::changes::{CreatedTopic, NewTopic, create, delete, set_partitions};
+
+/// A topic among others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TopicListing {
+    pub name: String,
+    pub partitions: usize,
+    /// Of its first partition; a reassignment may give others another number.
+    pub replication_factor: usize,
+    #[serde(rename = "internal")]
+    pub is_internal: bool,
+}
+
+/// All about a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TopicDescription {
+    pub name: String,
+    /// Brokers older than Kafka 2.8 know none.
+    pub id: Option<String>,
+    #[serde(rename = "internal")]
+    pub is_internal: bool,
+    /// What is set on the topic itself. None: who asks may not see it.
+    pub configs: Option<BTreeMap<String, Option<String>>>,
+    pub partitions: Vec<PartitionDescription>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct PartitionDescription {
+    pub partition: i32,
+    /// None: nobody leads it, so it is not served.
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    /// None, as the end: it is not served.
+    pub start_offset: Option<i64>,
+    pub end_offset: Option<i64>,
+    /// At its leader. None: it is not served, or who asks may not see it.
+    pub size_bytes: Option<i64>,
+}
+
+/// All topics that may be seen, by name.
+pub async fn list(cluster: &Cluster) -> Result<Vec<TopicListing>, ClusterError> {
+    let answer = cluster.persist(|| cluster.metadata(None)).await?;
+    let mut topics: Vec<TopicListing> = answer.topics.iter().filter_map(listing).collect();
+    topics.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(topics)
+}
+
+fn listing(topic: &MetadataResponseTopic) -> Option<TopicListing> {
+    let first = topic.partitions.iter().find(|partition| partition.partition_index == 0);
+    Some(TopicListing {
+        name: topic.name.as_deref()?.to_owned(),
+        partitions: topic.partitions.len(),
+        replication_factor: first.map_or(0, |partition| partition.replica_nodes.len()),
+        is_internal: topic.is_internal,
+    })
+}
+
+/// These topics, in this order.
+///
+/// # Errors
+/// One of them is not there, or may not be seen.
+pub async fn describe(
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<Vec<TopicDescription>, ClusterError> {
+    let topics = existing(cluster, names).await?;
+    let partitions = partitions_of(&topics);
+    let (starts, ends, sizes) = tokio::try_join!(
+        offsets::find(cluster, &partitions, At::Start),
+        offsets::find(cluster, &partitions, At::End),
+        sizes(cluster, &partitions),
+    )?;
+    let mut described = Vec::new();
+    for topic in &topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        let partition = |said: &MetadataResponsePartition| {
+            let partition = TopicPartition::new(name, said.partition_index);
+            PartitionDescription {
+                partition: said.partition_index,
+                leader: Some(said.leader_id).filter(|id| *id >= 0),
+                replicas: said.replica_nodes.clone(),
+                in_sync: said.isr_nodes.clone(),
+                start_offset: starts.get(&partition).copied(),
+                end_offset: ends.get(&partition).copied(),
+                size_bytes: sizes.get(&partition).copied(),
+            }
+        };
+        let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
+        partitions.sort_by_key(|one| one.partition);
+        described.push(TopicDescription {
+            name: name.to_owned(),
+            id: Some(topic.topic_id).filter(|id| !id.is_zero()).map(|id| id.to_string()),
+            is_internal: topic.is_internal,
+            configs: own_configs(cluster, name).await?,
+            partitions,
+        });
+    }
+    Ok(described)
+}
+
+/// The partitions of these topics.
+///
+/// # Errors
+/// One of them is not there, or may not be seen.
+pub async fn partitions(
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<Vec<TopicPartition>, ClusterError> {
+    Ok(partitions_of(&existing(cluster, names).await?))
+}
+
+async fn partitions_now(
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<Vec<TopicPartition>, ClusterError> {
+    Ok(partitions_of(&metadata(cluster, names).await?))
+}
+
+fn partitions_of(topics: &[MetadataResponseTopic]) -> Vec<TopicPartition> {
+    let of = |topic: &MetadataResponseTopic| {
+        let name = topic.name.as_deref().unwrap_or_default().to_owned();
+        let numbers = topic.partitions.iter().map(|one| one.partition_index);
+        numbers.map(move |number| TopicPartition::new(&*name, number)).collect::<Vec<_>>()
+    };
+    let mut partitions: Vec<TopicPartition> = topics.iter().flat_map(of).collect();
+    partitions.sort();
+    partitions
+}
+
+/// What the cluster says of topics that are there. One that is missing may only be misspelt.
+async fn existing(
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<Vec<MetadataResponseTopic>, ClusterError> {
+    let error = match cluster.persist(|| metadata(cluster, names)).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => error,
+        said => return said,
+    };
+    Err(perhaps_misspelt(cluster, names, error).await?)
+}
+
+/// The error that one of these topics is not there, with the name that may have been meant.
+///
+/// # Errors
+/// The cluster does not say which there are.
+pub async fn perhaps_misspelt(
+    cluster: &Cluster,
+    names: &[&str],
+    error: ClusterError,
+) -> Result<ClusterError, ClusterError> {
+    let all = list(cluster).await?;
+    let known = || all.iter().map(|topic| topic.name.as_str());
+    let missing = names.iter().find(|name| known().all(|known| known != **name));
+    let meant = missing.and_then(|name| Some((name, nearest(name, known())?)));
+    Ok(match (meant, error) {
+        (Some((name, near)), ClusterError::Refused { code, .. }) => {
+            let message = Some(format!("there is no topic {name}, but {near}"));
+            ClusterError::Refused { code, message }
+        }
+        (_, error) => error,
+    })
+}
+
+/// The topic with nearly the same name as one that is not there.
+///
+/// # Errors
+/// The cluster does not say which there are.
+pub async fn similar(cluster: &Cluster, name: &str) -> Result<Option<String>, ClusterError> {
+    let all = list(cluster).await?;
+    Ok(nearest(name, all.iter().map(|topic| topic.name.as_str())).map(str::to_owned))
+}
+
+async fn metadata(
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<Vec<MetadataResponseTopic>, ClusterError> {
+    let mut topics = cluster.metadata(Some(names)).await?.topics;
+    for topic in &topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        check(topic.error_code, None).map_err(|error| error.about(&format!("topic {name}")))?;
+    }
+    let place = |topic: &MetadataResponseTopic| {
+        names.iter().position(|name| topic.name.as_deref() == Some(name))
+    };
+    topics.sort_by_key(place);
+    Ok(topics)
+}
+
+/// What is set on a topic itself. None: who asks may not see it.
+async fn own_configs(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<Option<BTreeMap<String, Option<String>>>, ClusterError> {
+    let topic = Resource::Topic(name.to_owned());
+    match configs::describe(cluster, &topic).await {
+        Ok(all) => {
+            let own = all.into_iter().filter(|one| one.source.is_own(&topic));
+            Ok(Some(own.map(|one| (one.name, one.value)).collect()))
+        }
+        Err(error) if is_forbidden(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// How many bytes each partition takes at its leader. That is a right on the cluster, which most users do not
+/// have: then, and where a broker does not answer, sizes are missing.
+pub async fn sizes(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+) -> Result<HashMap<TopicPartition, i64>, ClusterError> {
+    let leaders = by_leader(cluster, partitions).await?;
+    let topic = |(name, partitions): (&str, Vec<i32>)| describe_log_dirs::DescribableLogDirTopic {
+        topic: name.into(),
+        partitions,
+    };
+    let request = |(leader, led): (&i32, &Vec<TopicPartition>)| {
+        let topics = Some(by_topic(led).into_iter().map(topic).collect());
+        (*leader, describe_log_dirs::Request { topics })
+    };
+    let requests = leaders.iter().map(request).collect();
+    let mut sizes = HashMap::new();
+    for answer in cluster.ask_each(requests).await.into_values().flatten() {
+        for topic in answer.results.into_iter().flat_map(|directory| directory.topics) {
+            let current = topic.partitions.iter().filter(|one| !one.is_future_key);
+            sizes.extend(current.map(|one| {
+                (TopicPartition::new(&*topic.name, one.partition_index), one.partition_size)
+            }));
+        }
+    }
+    Ok(sizes)
+}
+
+fn is_forbidden(error: &ClusterError) -> bool {
+    matches!(error.code(), Some(ErrorCode::TopicAuthorizationFailed))
+}

@@ -1,0 +1,131 @@
+//! Why a cluster has not done what it was asked.
+
+use std::fmt::Write as _;
+
+use broker_common::address::Address;
+use protocol_codec::{ApiKey, ErrorCode};
+
+use crate::ClientError;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClusterError {
+    /// None of the addresses to begin with, or none of the brokers, with the reason of each.
+    #[error("no broker answers{}", reasons(.0))]
+    NobodyAnswers(Vec<(Address, ClientError)>),
+    /// One broker, which alone could have answered.
+    #[error(transparent)]
+    Call(#[from] ClientError),
+    #[error("broker {0} is not there")]
+    NoSuchBroker(i32),
+    /// The two have no version of it in common.
+    #[error("the broker at {broker} does not know {api:?}")]
+    Unsupported { api: ApiKey, broker: Address },
+    /// An answer that says no.
+    #[error("{}", .message.as_deref().unwrap_or(words(.code)))]
+    Refused { code: ErrorCode, message: Option<String> },
+}
+
+impl ClusterError {
+    /// Kafka's code, if a broker has answered with one.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Refused { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// The same, saying what it is about: brokers often do not.
+    #[must_use]
+    pub fn about(self, subject: &impl std::fmt::Display) -> Self {
+        match self {
+            Self::Refused { code, message } => {
+                let message = message.as_deref().unwrap_or(words(&code));
+                Self::Refused { code, message: Some(format!("{subject}: {message}")) }
+            }
+            other => other,
+        }
+    }
+
+    /// Whether the same may succeed a moment later. Somebody who asks for what does not exist wants to hear it
+    /// at once, though Kafka's clients wait for it.
+    pub fn is_passing(&self) -> bool {
+        match self {
+            Self::Refused { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
+            Self::Refused { code, .. } => code.is_retriable(),
+            Self::Call(ClientError::Encode(_) | ClientError::Decode(_)) => false,
+            Self::Call(_) => true,
+            Self::NobodyAnswers(_) | Self::NoSuchBroker(_) | Self::Unsupported { .. } => false,
+        }
+    }
+
+    /// The same for somebody who has worked with a topic already: a broker that has just started may not know it yet.
+    pub fn may_pass_later(&self) -> bool {
+        self.is_of_unknown_topic() || self.is_for_a_moment()
+    }
+
+    /// The same for somebody who has been answered before: all brokers may be gone for a moment.
+    pub fn is_for_a_moment(&self) -> bool {
+        let is_away = matches!(self, Self::NobodyAnswers(_) | Self::NoSuchBroker(_));
+        is_away || self.is_passing()
+    }
+
+    /// Whether somebody has answered that there is no such topic, by its name or its id.
+    pub fn is_of_unknown_topic(&self) -> bool {
+        let code = self.code();
+        matches!(code, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId))
+    }
+}
+
+/// What an error code in an answer means for who has asked.
+///
+/// # Errors
+/// Every code but 0.
+pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
+    let known = ErrorCode::from_code(code);
+    if known == Some(ErrorCode::None) {
+        return Ok(());
+    }
+    let unknown = || format!("error {code}, which is newer than this client");
+    // Some brokers say nothing in so many words.
+    let message = message.filter(|message| !message.is_empty()).map(str::to_owned);
+    let message = message.or_else(|| known.is_none().then(unknown));
+    Err(ClusterError::Refused { code: known.unwrap_or(ErrorCode::UnknownServerError), message })
+}
+
+/// What a code says that comes without a message, for those that people meet.
+fn words(code: &ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::UnknownTopicOrPartition => "there is no such topic or partition",
+        ErrorCode::UnknownTopicId => "the topic was deleted",
+        ErrorCode::TopicAuthorizationFailed => "you have no right to this on the topic",
+        ErrorCode::GroupAuthorizationFailed => "you have no right to this on the group",
+        ErrorCode::ClusterAuthorizationFailed => "you have no right to this on the cluster",
+        ErrorCode::InvalidTopicException => "no topic can have this name",
+        ErrorCode::OffsetOutOfRange => "there is no such offset",
+        ErrorCode::MessageTooLarge => "the record is larger than the topic takes",
+        ErrorCode::NotEnoughReplicas => "too few replicas are in sync",
+        ErrorCode::PolicyViolation => "a rule of the cluster forbids it",
+        ErrorCode::PreferredLeaderNotAvailable => "its first replica is not in sync",
+        ErrorCode::EligibleLeadersNotAvailable => "no broker that has it runs",
+        ErrorCode::TransactionalIdNotFound => "there is no such transactional id",
+        ErrorCode::SecurityDisabled => "the cluster has no authorizer",
+        ErrorCode::GroupIdNotFound => "there is no such group",
+        ErrorCode::NonEmptyGroup => "the group has members",
+        ErrorCode::GroupSubscribedToTopic => "members of the group read the topic",
+        ErrorCode::UnknownMemberId => "the group has members, and only they commit offsets",
+        other => other.name(),
+    }
+}
+
+fn reasons(failures: &[(Address, ClientError)]) -> String {
+    let mut out = String::new();
+    for (at, (address, error)) in failures.iter().enumerate() {
+        let separator = if at == 0 { ": " } else { "; " };
+        // Writing to a string cannot fail.
+        let _ = match error {
+            ClientError::Unreachable { why, .. } => write!(out, "{separator}{address}: {why}"),
+            other => write!(out, "{separator}{other}"),
+        };
+    }
+    out
+}

@@ -1,0 +1,59 @@
+//! What a client has heard of a cluster: who is there, and who coordinates what.
+
+use std::collections::{BTreeMap, HashMap};
+
+use broker_common::address::Address;
+use protocol_codec::messages::metadata;
+
+use super::Coordinated;
+
+/// Whoever visits the page names groups as he likes. Those who are forgotten are asked about again.
+const COORDINATORS_MAX: usize = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    nodes: BTreeMap<i32, Address>,
+    pub(super) controller: Option<i32>,
+    pub(super) cluster_id: Option<String>,
+    coordinators: HashMap<(Coordinated, String), i32>,
+}
+
+impl Known {
+    pub(super) fn learn(&mut self, said: &metadata::Response) {
+        let address = |host: &str, port: i32| {
+            // No address has another port; whoever says so cannot be reached.
+            Address::new(host, u16::try_from(port).unwrap_or_default())
+        };
+        let nodes = said.brokers.iter();
+        self.nodes = nodes.map(|one| (one.node_id, address(&one.host, one.port))).collect();
+        self.controller = Some(said.controller_id).filter(|id| self.nodes.contains_key(id));
+        self.cluster_id = said.cluster_id.as_deref().map(str::to_owned);
+    }
+
+    pub(super) fn address(&self, id: i32) -> Option<Address> {
+        self.nodes.get(&id).cloned()
+    }
+
+    pub(super) fn addresses(&self) -> Vec<Address> {
+        self.nodes.values().cloned().collect()
+    }
+
+    pub(super) fn ids(&self) -> Vec<i32> {
+        self.nodes.keys().copied().collect()
+    }
+
+    pub(super) fn coordinator(&self, kind: Coordinated, key: &str) -> Option<i32> {
+        self.coordinators.get(&(kind, key.to_owned())).copied()
+    }
+
+    pub(super) fn learn_coordinator(&mut self, kind: Coordinated, key: &str, id: i32) {
+        if self.coordinators.len() >= COORDINATORS_MAX {
+            self.forget_coordinators();
+        }
+        self.coordinators.insert((kind, key.to_owned()), id);
+    }
+
+    pub(super) fn forget_coordinators(&mut self) {
+        self.coordinators.clear();
+    }
+}

@@ -1,0 +1,234 @@
+//! One connection to a peer: requests out, answers in, in the same order.
+
+mod login;
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use broker_common::address::Address;
+use broker_config::SaslIdentity;
+use broker_transport::foreign;
+use broker_transport::input::{FrameError, Input};
+use broker_transport::output::{Output, Written};
+use broker_transport::stream::Transport;
+use bytes::Bytes;
+use socket2::SockRef;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{Call, ClientConfig, ClientError};
+
+/// Requests that may wait for their answers on one connection.
+const IN_FLIGHT_MAX: usize = 64;
+
+/// A peer that lets many in at once may take so long.
+const LOGIN_TIME: Duration = Duration::from_secs(10);
+
+/// Part of a session's life after which this node logs in again: what is under way has to end first.
+const RENEWED_AFTER: f64 = 0.8;
+
+/// When this much waits to be written, no further request is taken.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// Why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum End {
+    #[error("nobody needs it any more")]
+    Unused,
+    #[error("the peer closed it")]
+    Closed,
+    #[error("no answer for {} ms", .0.as_millis())]
+    Silent(Duration),
+    #[error("an answer to another request came")]
+    OutOfOrder,
+    #[error("it does not let this node in any more: {0}")]
+    NotLetIn(String),
+    #[error("it speaks {0}, not Kafka's protocol")]
+    Foreign(&'static str),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    transport: Transport,
+    input: Input,
+    output: Output,
+    in_flight: VecDeque<InFlight>,
+    request_timeout: Duration,
+    has_answered: bool,
+    /// Who this node is to the peer, and what it calls itself.
+    identity: Arc<ArcSwapOption<SaslIdentity>>,
+    client_id: Arc<str>,
+    /// When it has to log in again.
+    renew_at: Option<Instant>,
+}
+
+/// A request whose answer is to come.
+#[derive(Debug)]
+struct InFlight {
+    correlation_id: i32,
+    deadline: Instant,
+    answer: oneshot::Sender<Result<Bytes, ClientError>>,
+}
+
+impl Connection {
+    pub(super) fn new(transport: Transport, config: &ClientConfig) -> Self {
+        let (pool, budget) = (config.pool.clone(), config.budget.clone());
+        Self {
+            transport,
+            input: Input::new(pool, budget, config.answer_bytes_max),
+            output: Output::default(),
+            in_flight: VecDeque::new(),
+            request_timeout: config.request_timeout,
+            has_answered: false,
+            identity: config.security.sasl.clone(),
+            client_id: config.client_id.clone(),
+            renew_at: None,
+        }
+    }
+
+    /// Logs in, where the peer's listener has SASL. To be called while no request is under way.
+    pub(super) async fn log_in(&mut self) -> Result<(), String> {
+        let Some(identity) = self.identity.load_full() else { return Ok(()) };
+        let client_id = self.client_id.clone();
+        let login = timeout(LOGIN_TIME, login::log_in(self, &identity, &client_id)).await;
+        let late = |_| format!("no answer to a login within {} s", LOGIN_TIME.as_secs());
+        let lifetime = login.map_err(late)?.map_err(|error| error.to_string())?;
+        self.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(RENEWED_AFTER));
+        Ok(())
+    }
+
+    /// Whether the peer has answered anything.
+    pub(super) fn was_of_use(&self) -> bool {
+        self.has_answered
+    }
+
+    /// Has the system forget what it still holds for the peer, instead of trying for minutes to bring it there:
+    /// whoever sent it has been told that it failed, and may have gone on.
+    pub(super) fn abandon(&self) {
+        if let Err(error) = SockRef::from(self.transport.socket()).set_linger(Some(Duration::ZERO))
+        {
+            tracing::warn!("A connection that was given up may still deliver requests: {error}");
+        }
+    }
+
+    /// Sends one request on a connection that has no other, and waits for its answer.
+    pub(super) async fn exchange(&mut self, request: Bytes) -> Result<Bytes, End> {
+        self.output.push(request);
+        self.output.write_all(&mut self.transport).await?;
+        loop {
+            if let Some(answer) = self.input.next_frame()? {
+                return Ok(answer);
+            }
+            self.transport.readable().await?;
+            self.read().await?;
+        }
+    }
+
+    /// Carries calls until the connection ends; those without an answer fail then.
+    pub(super) async fn serve(&mut self, peer: &Address, calls: &mut mpsc::Receiver<Call>) -> End {
+        let end = loop {
+            if let Err(end) = self.turn(calls).await {
+                break end;
+            }
+        };
+        let why: Arc<str> = end.to_string().into();
+        for request in self.in_flight.drain(..) {
+            let error = ClientError::Disconnected { peer: peer.clone(), why: why.clone() };
+            let _gone = request.answer.send(Err(error));
+        }
+        end
+    }
+
+    /// Waits for one thing to happen and does it.
+    async fn turn(&mut self, calls: &mut mpsc::Receiver<Call>) -> Result<(), End> {
+        let is_due = self.renew_at.is_some_and(|at| at <= Instant::now());
+        if is_due && self.in_flight.is_empty() {
+            return self.log_in().await.map_err(End::NotLetIn);
+        }
+        let renew_at = self.renew_at.filter(|_| !is_due);
+        let has_room = !is_due
+            && self.in_flight.len() < IN_FLIGHT_MAX
+            && self.output.bytes() < OUTPUT_BYTES_MAX;
+        let oldest = self.in_flight.front().map(|request| request.deadline);
+        tokio::select! {
+            call = calls.recv(), if has_room => {
+                self.take(call.ok_or(End::Unused)?);
+                while self.in_flight.len() < IN_FLIGHT_MAX
+                    && self.output.bytes() < OUTPUT_BYTES_MAX
+                    && let Ok(call) = calls.try_recv()
+                {
+                    self.take(call);
+                }
+                self.write()?;
+            }
+            ready = self.transport.readable() => {
+                ready?;
+                self.read().await?;
+                if let Some(protocol) = self.input.first_bytes().and_then(foreign::server) {
+                    return Err(End::Foreign(protocol));
+                }
+                while let Some(answer) = self.input.next_frame()? {
+                    self.answer(answer)?;
+                }
+                self.input.release();
+            }
+            ready = self.transport.writable(), if !self.output.is_empty() => {
+                ready?;
+                self.write()?;
+            }
+            () = sleep_until(renew_at.unwrap_or_else(Instant::now)), if renew_at.is_some() => {}
+            () = sleep_until(oldest.unwrap_or_else(Instant::now)), if oldest.is_some() => {
+                return Err(End::Silent(self.request_timeout));
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, call: Call) {
+        self.output.push(call.frame);
+        if !call.is_answered {
+            let _gone = call.answer.send(Ok(Bytes::new()));
+            return;
+        }
+        self.in_flight.push_back(InFlight {
+            correlation_id: call.correlation_id,
+            deadline: Instant::now() + self.request_timeout,
+            answer: call.answer,
+        });
+    }
+
+    /// Writes what the socket takes. True: nothing is left.
+    fn write(&mut self) -> Result<bool, End> {
+        Ok(self.output.try_write(&mut self.transport)? == Written::All)
+    }
+
+    /// Reads what is there, and does not wait for more.
+    async fn read(&mut self) -> Result<(), End> {
+        self.input.prepare().await?;
+        let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));
+        match read.await {
+            Poll::Ready(Ok(0)) => Err(End::Closed),
+            Poll::Ready(Ok(_)) | Poll::Pending => Ok(()),
+            Poll::Ready(Err(error)) => Err(error.into()),
+        }
+    }
+
+    fn answer(&mut self, answer: Bytes) -> Result<(), End> {
+        let correlation_id = answer.first_chunk().copied().map(i32::from_be_bytes);
+        let oldest = self.in_flight.pop_front_if(|r| Some(r.correlation_id) == correlation_id);
+        let request = oldest.ok_or(End::OutOfOrder)?;
+        self.has_answered = true;
+        let _gone = request.answer.send(Ok(answer));
+        Ok(())
+    }
+}

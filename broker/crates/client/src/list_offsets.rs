@@ -1,0 +1,70 @@
+//! Which offset a time or a place of a partition stands for, as ListOffsets answers it.
+
+use std::collections::BTreeMap;
+
+use protocol_codec::codes::replica::CONSUMER;
+use protocol_codec::messages::list_offsets::{self, ListOffsetsPartition, ListOffsetsTopic};
+use storage::TopicPartition;
+
+use super::cluster::{Cluster, ClusterError, check};
+
+/// Partitions by the broker that leads them, each with a time.
+pub type Asked = BTreeMap<i32, Vec<(TopicPartition, i64)>>;
+
+/// The offsets of these times; -1 where no record is as young.
+///
+/// # Errors
+/// The first partition, or broker, that does not answer.
+pub async fn list(
+    cluster: &Cluster,
+    asked: &Asked,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>, ClusterError> {
+    let requests = asked.iter().map(|(leader, led)| (*leader, request(led, isolation))).collect();
+    let mut found = BTreeMap::new();
+    for answer in cluster.ask_each(requests).await.into_values() {
+        for topic in answer?.topics {
+            for one in topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, one.partition_index);
+                check(one.error_code, None).map_err(|error| error.about(&partition))?;
+                found.insert(partition, one.offset);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// What one broker is asked for.
+pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offsets::Request {
+    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (partition, timestamp) in led {
+        let (partition_index, timestamp) = (partition.partition, *timestamp);
+        let one = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        topics.entry(&partition.topic).or_default().push(one);
+    }
+    let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.into(), partitions };
+    list_offsets::Request {
+        replica_id: CONSUMER,
+        isolation_level: isolation.level(),
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}
+
+/// What of transactions is seen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Only what was committed; what lies behind an open transaction waits for its end.
+    #[default]
+    ReadCommitted,
+    ReadUncommitted,
+}
+
+impl Isolation {
+    pub(super) fn level(self) -> i8 {
+        match self {
+            Self::ReadUncommitted => 0,
+            Self::ReadCommitted => 1,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Which partition a record goes to: where Kafka's own clients put it, so that all records of a key are in one.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use crate::topic::Topic;
+
+/// Records without a key stay together for this long, as with Kafka's clients: a few large batches cost less than
+/// many small ones.
+const STICKY_BYTES: usize = 16 << 10;
+
+#[derive(Debug)]
+pub(super) struct Partitioner {
+    /// How many there are; keys are spread over all.
+    partitions: i32,
+    /// Those with a leader, for records without a key.
+    available: Vec<i32>,
+    current: usize,
+    /// Bytes that the current one has got.
+    bytes: usize,
+}
+
+impl Partitioner {
+    /// `anywhere` is any number: producers should not all begin with the same partition.
+    pub(super) fn new(topic: &Topic, anywhere: usize) -> Self {
+        let led = topic.leaders.iter().filter(|(_, leader)| leader.is_some());
+        let available: Vec<i32> = led.map(|(partition, _)| *partition).collect();
+        let partitions = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
+        let current = anywhere % available.len().max(1);
+        Self { partitions, available, current, bytes: 0 }
+    }
+
+    pub(super) fn choose(&mut self, key: Option<&[u8]>, size: usize) -> i32 {
+        if let Some(key) = key {
+            return (murmur2(key) & i32::MAX) % self.partitions.max(1);
+        }
+        if self.bytes >= STICKY_BYTES {
+            self.bytes = 0;
+            self.current = (self.current + 1) % self.available.len().max(1);
+        }
+        self.bytes += size;
+        self.available.get(self.current).copied().unwrap_or(0)
+    }
+}
+
+/// Any number.
+pub(super) fn anywhere() -> usize {
+    RandomState::new().hash_one(()) as usize
+}
+
+/// MurmurHash2 with the seed of Kafka's clients.
+fn murmur2(bytes: &[u8]) -> i32 {
+    const SEED: u32 = 0x9747_b28c;
+    const M: u32 = 0x5bd1_e995;
+    let mut hash = SEED ^ bytes.len() as u32;
+    let (words, rest) = bytes.as_chunks::<4>();
+    for word in words {
+        let mut word = u32::from_le_bytes(*word).wrapping_mul(M);
+        word ^= word >> 24;
+        hash = hash.wrapping_mul(M) ^ word.wrapping_mul(M);
+    }
+    if !rest.is_empty() {
+        for (at, byte) in rest.iter().enumerate() {
+            hash ^= u32::from(*byte) << (8 * at);
+        }
+        hash = hash.wrapping_mul(M);
+    }
+    hash ^= hash >> 13;
+    hash = hash.wrapping_mul(M);
+    hash ^= hash >> 15;
+    hash.cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol_codec::Uuid;
+
+    use super::*;
+
+    fn of(leaders: &[Option<i32>]) -> Partitioner {
+        let leaders = (0..).zip(leaders.iter().copied()).collect();
+        Partitioner::new(&Topic { name: "t".into(), id: Uuid::ZERO, leaders }, 0)
+    }
+
+    /// What Kafka's `Utils.murmur2` gives.
+    #[test]
+    fn keys_are_hashed_as_in_java() {
+        for (key, hash) in [
+            ("21", -973_932_308),
+            ("foobar", -790_332_482),
+            ("a-little-bit-long-string", -985_981_536),
+            ("a-little-bit-longer-string", -1_486_304_829),
+            ("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
+            ("abc", 479_470_107),
+        ] {
+            assert_eq!(murmur2(key.as_bytes()), hash, "{key}");
+        }
+    }
+
+    #[test]
+    fn a_key_has_its_partition_whoever_leads_it() {
+        let expected = (murmur2(b"abc") & i32::MAX) % 3;
+        assert_eq!(of(&[Some(1); 3]).choose(Some(b"abc"), 1), expected);
+        assert_eq!(of(&[None; 3]).choose(Some(b"abc"), 1), expected);
+    }
+
+    #[test]
+    fn records_without_a_key_stay_together_and_move_on() {
+        let mut partitioner = of(&[Some(1), None, Some(1)]);
+        let chosen: Vec<i32> = (0..6).map(|_| partitioner.choose(None, 10_000)).collect();
+        assert_eq!(chosen, [0, 0, 2, 2, 0, 0]);
+    }
+}

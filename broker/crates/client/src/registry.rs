@@ -1,0 +1,396 @@
+//! Records whose schema lies in a registry, as Confluent's serializers write them: a zero, the schema's id in four
+//! bytes, and what that schema makes of the value.
+//!
+//! Neither the records nor the registry are trusted. Responses, parsed schemas, the cache and decoded values are limited in
+//! bytes, and every recursion is limited in depth.
+
+mod avro;
+mod output;
+mod protobuf;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::io::Read as _;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use broker_security::http_client::agent;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::avro::AvroSchema;
+use self::protobuf::ProtobufSchema;
+
+/// With this begins what was written with a schema.
+pub const MAGIC: u8 = 0;
+
+/// A registry that needs longer does not answer.
+const ANSWER_MAX: Duration = Duration::from_secs(20);
+
+/// The limit for one response, and for the text of a schema with all its references. Confluent's registry stores each
+/// schema in a Kafka record of at most 1 MB by default.
+const SCHEMA_TEXT_BYTES_MAX: usize = 2 << 20;
+
+/// The limit for the estimated memory of a parsed schema with all its references.
+const SCHEMA_BYTES_MAX: usize = 32 << 20;
+
+/// The limit for the estimated memory of all cached schemas and errors.
+const CACHE_BYTES_MAX: usize = 64 << 20;
+
+/// The estimated memory of a cache entry with its error message.
+const ENTRY_BYTES: usize = 2048;
+
+/// The memory that `barnabas consume` and `barnabas produce` may use to convert one key or value.
+pub const COMMAND_VALUE_BYTES_MAX: usize = 512 << 20;
+
+/// The limit for the direct and indirect references of a schema.
+const REFERENCES_MAX: usize = 200;
+
+/// The deepest nesting of records or messages in a value.
+const DEPTH_MAX: usize = 64;
+
+/// The longest name in a schema, in bytes. Parsers repeat a namespace in each name that it contains.
+const NAME_BYTES_MAX: usize = 512;
+
+/// Asks for a descriptor instead of the text of a `.proto` file.
+const SERIALIZED: &str = "?format=serialized";
+
+/// A registry, with what it has said so far.
+#[derive(Debug)]
+pub struct Registry {
+    server: Server,
+    cache: HashMap<u32, Entry>,
+    /// The sum of [`Entry::bytes`].
+    cache_bytes: usize,
+    value_bytes_max: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    schema: Result<Schema, String>,
+    /// The estimated memory of the entry.
+    bytes: usize,
+    /// True after a value with this schema could not be decoded.
+    has_failed: bool,
+}
+
+/// Counts estimated memory against a limit before it is allocated.
+#[derive(Debug)]
+struct Budget {
+    used: usize,
+    limit: usize,
+}
+
+#[derive(Debug)]
+struct Server {
+    url: String,
+    /// `Basic ...`, if the address has a user.
+    authorization: Option<String>,
+    /// Or why nobody can be asked.
+    agent: Result<ureq::Agent, String>,
+}
+
+/// How a value is to be read.
+#[derive(Clone, Debug)]
+enum Schema {
+    Avro(AvroSchema),
+    Protobuf(ProtobufSchema),
+    /// It is JSON already.
+    Json,
+}
+
+/// By which schema something is written: its id and, of Protobuf, which message of it, unless that is the first one. In
+/// JSON `7` or `"7:castle.Letter"`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(try_from = "Value", into = "Value")]
+pub struct SchemaRef {
+    id: u32,
+    message: Option<String>,
+}
+
+/// What has become of a key or a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decoded {
+    /// The JSON text, and the schema with which it can be encoded again.
+    Json(String, SchemaRef),
+    /// It was not written with a schema.
+    Plain,
+    /// Decoding failed. `is_first` is true for the first failure with this schema.
+    Unreadable { reason: String, is_first: bool },
+}
+
+/// What a registry answers.
+#[derive(Deserialize)]
+struct Answer {
+    schema: String,
+    /// Avro, if it does not say.
+    #[serde(rename = "schemaType")]
+    schema_type: Option<String>,
+    #[serde(default)]
+    references: Vec<Reference>,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    /// The Avro type or the Protobuf file that the referenced schema defines.
+    name: String,
+    subject: String,
+    version: u32,
+}
+
+impl Registry {
+    /// A registry at an address such as `http://localhost:8081`, perhaps with `user:password@` before the host.
+    ///
+    /// `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
+    pub fn new(url: &str, value_bytes_max: usize) -> Self {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+        let (user, place) = match rest.rsplit_once('@') {
+            Some((user, place)) => (Some(user), place),
+            None => (None, rest),
+        };
+        let url = format!("{scheme}://{}", place.trim_end_matches('/'));
+        let server = Server {
+            agent: agent(&url, None, ANSWER_MAX),
+            url,
+            authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
+        };
+        Self { server, cache: HashMap::new(), cache_bytes: 0, value_bytes_max }
+    }
+
+    /// Reads a key or a value. Blocks while it asks for a schema that is new.
+    pub fn decode(&mut self, bytes: &[u8]) -> Decoded {
+        let Some((id, body)) = split(bytes) else { return Decoded::Plain };
+        let bytes_max = self.value_bytes_max;
+        let entry = self.entry(id);
+        let decoded = match &entry.schema {
+            Ok(Schema::Avro(schema)) => schema.to_json(body, bytes_max).map(|json| (json, None)),
+            Ok(Schema::Protobuf(schema)) => schema.to_json(body, bytes_max),
+            Ok(Schema::Json) => json(body).map(|json| (json, None)).map_err(str::to_owned),
+            Err(error) => Err(error.clone()),
+        };
+        match decoded {
+            Ok((json, message)) => Decoded::Json(json, SchemaRef { id, message }),
+            Err(error) => Decoded::Unreadable {
+                reason: format!("schema {id}: {}", shorten(&error)),
+                is_first: !std::mem::replace(&mut entry.has_failed, true),
+            },
+        }
+    }
+
+    /// Removes cached errors, so that their schemas are requested again.
+    pub fn forget_failures(&mut self) {
+        self.cache.retain(|_, entry| entry.schema.is_ok());
+        self.cache_bytes = self.cache.values().map(|entry| entry.bytes).sum();
+    }
+
+    /// Writes JSON by a schema. Blocks as [`Self::decode`] does.
+    ///
+    /// # Errors
+    /// It does not fit, or nobody knows the schema.
+    pub fn encode(&mut self, by: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
+        let SchemaRef { id, message } = by;
+        let parse =
+            || serde_json::from_str(json).map_err(|error| format!("it is no JSON: {error}"));
+        let budget = Budget::new(self.value_bytes_max);
+        let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
+            Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
+            Schema::Protobuf(schema) => schema.to_bytes(json, message.as_deref())?,
+            // As Confluent's serializers write it unless they are told to judge it too.
+            Schema::Json => {
+                let _is_json: Value = parse()?;
+                json.trim().as_bytes().to_vec()
+            }
+        };
+        Ok([&[MAGIC][..], &id.to_be_bytes(), &body].concat())
+    }
+
+    /// The newest schema of a subject, such as `letters-value`.
+    ///
+    /// # Errors
+    /// The registry does not answer.
+    pub fn newest(&self, subject: &str) -> Result<Option<SchemaRef>, String> {
+        #[derive(Deserialize)]
+        struct Newest {
+            id: u32,
+        }
+        let found: Option<Newest> =
+            self.server.find(&format!("subjects/{subject}/versions/latest"))?;
+        Ok(found.map(|Newest { id }| SchemaRef { id, message: None }))
+    }
+
+    /// Returns the cache entry of a schema, and fetches the schema if necessary. A full cache is emptied.
+    fn entry(&mut self, id: u32) -> &mut Entry {
+        if self.cache_bytes > CACHE_BYTES_MAX - SCHEMA_BYTES_MAX && !self.cache.contains_key(&id) {
+            (self.cache, self.cache_bytes) = (HashMap::new(), 0);
+        }
+        self.cache.entry(id).or_insert_with(|| {
+            let mut budget = Budget::new(SCHEMA_BYTES_MAX - ENTRY_BYTES);
+            let schema = self.server.schema(id, &mut budget).map_err(|error| shorten(&error));
+            let bytes = ENTRY_BYTES + if schema.is_ok() { budget.used } else { 0 };
+            self.cache_bytes += bytes;
+            Entry { schema, bytes, has_failed: false }
+        })
+    }
+}
+
+impl Budget {
+    fn new(limit: usize) -> Self {
+        Self { used: 0, limit }
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<(), String> {
+        self.used = self.used.saturating_add(bytes);
+        if self.used > self.limit {
+            return Err(format!("decoding needs more than the limit of {} bytes", self.limit));
+        }
+        Ok(())
+    }
+}
+
+/// Collects the text of a schema and of all schemas that it references.
+struct Download<'a> {
+    server: &'a Server,
+    /// The query string of each request.
+    query: &'a str,
+    deadline: Instant,
+    /// The references that have been followed, including those that are still in progress.
+    names: HashSet<String>,
+    text_bytes: usize,
+    /// Each schema follows the schemas that it references.
+    texts: Vec<String>,
+}
+
+impl Download<'_> {
+    fn add(&mut self, response: Answer) -> Result<(), String> {
+        let names = response
+            .references
+            .iter()
+            .map(|one| one.name.len() + one.subject.len() + size_of::<Reference>());
+        self.text_bytes += response.schema.len() + names.sum::<usize>();
+        if self.text_bytes > SCHEMA_TEXT_BYTES_MAX {
+            return Err(format!(
+                "the schema and its references exceed {SCHEMA_TEXT_BYTES_MAX} bytes"
+            ));
+        }
+        for Reference { name, subject, version } in response.references {
+            if !self.names.insert(name) {
+                continue;
+            }
+            if self.names.len() > REFERENCES_MAX {
+                return Err(format!("the schema has more than {REFERENCES_MAX} references"));
+            }
+            if Instant::now() > self.deadline {
+                return Err("the registry took too long to return the references".to_owned());
+            }
+            // Protobuf subjects are named after file paths.
+            let subject = subject.replace('%', "%25").replace('/', "%2F");
+            let path = format!("subjects/{subject}/versions/{version}{}", self.query);
+            self.add(self.server.ask(&path)?)?;
+        }
+        self.texts.push(response.schema);
+        Ok(())
+    }
+}
+
+impl Server {
+    fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, String> {
+        let path = format!("schemas/ids/{id}");
+        let response = self.ask(&path)?;
+        let texts = |response: Answer, query: &'static str| {
+            let deadline = Instant::now() + 3 * ANSWER_MAX;
+            let (names, texts) = Default::default();
+            let mut download =
+                Download { server: self, query, deadline, names, text_bytes: 0, texts };
+            download.add(response).map(|()| download.texts)
+        };
+        match response.schema_type.as_deref().unwrap_or("AVRO") {
+            "AVRO" => AvroSchema::parse(&texts(response, "")?, budget).map(Schema::Avro),
+            "PROTOBUF" => {
+                let texts = texts(self.ask(&(path + SERIALIZED))?, SERIALIZED)?;
+                ProtobufSchema::parse(&texts, budget).map(Schema::Protobuf)
+            }
+            "JSON" => Ok(Schema::Json),
+            other => Err(format!("the schema type {other} is not supported")),
+        }
+    }
+
+    fn ask(&self, path: &str) -> Result<Answer, String> {
+        self.find(path)?.ok_or_else(|| format!("{} has no {path}", self.url))
+    }
+
+    /// None: there is nothing of that name.
+    fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
+        let url = format!("{}/{path}", self.url);
+        let why = |error: &dyn fmt::Display| format!("{url} says nothing useful: {error}");
+        let mut request = self.agent.as_ref().map_err(Clone::clone)?.get(&url);
+        if let Some(authorization) = &self.authorization {
+            request = request.header("Authorization", authorization);
+        }
+        let answer = match request.call() {
+            Ok(answer) => answer,
+            Err(ureq::Error::StatusCode(404)) => return Ok(None),
+            Err(error) => return Err(why(&error)),
+        };
+        let mut body = Vec::new();
+        let mut reader = answer.into_body().into_reader().take(SCHEMA_TEXT_BYTES_MAX as u64 + 1);
+        if reader.read_to_end(&mut body).map_err(|error| why(&error))? > SCHEMA_TEXT_BYTES_MAX {
+            return Err(format!("the response from {url} exceeds {SCHEMA_TEXT_BYTES_MAX} bytes"));
+        }
+        serde_json::from_slice(&body).map(Some).map_err(|error| why(&error))
+    }
+}
+
+/// The id of the schema, and what was written by it.
+fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    match bytes.split_first_chunk::<5>()? {
+        ([MAGIC, id @ ..], body) => Some((u32::from_be_bytes(*id), body)),
+        _ => None,
+    }
+}
+
+impl TryFrom<Value> for SchemaRef {
+    type Error = String;
+
+    fn try_from(said: Value) -> Result<Self, String> {
+        let (id, message) = match &said {
+            Value::String(text) => {
+                let (id, message) = text.split_once(':').unwrap_or((text, ""));
+                (id.parse().ok(), Some(message).filter(|message| !message.is_empty()))
+            }
+            other => (other.as_u64().and_then(|id| u32::try_from(id).ok()), None),
+        };
+        let id = id.ok_or_else(|| format!("{said} is no id of a schema"))?;
+        Ok(Self { id, message: message.map(str::to_owned) })
+    }
+}
+
+impl From<SchemaRef> for Value {
+    fn from(SchemaRef { id, message }: SchemaRef) -> Self {
+        message.map_or(id.into(), |message| format!("{id}:{message}").into())
+    }
+}
+
+fn check_name(name: &str) -> Result<&str, String> {
+    match name.len() {
+        ..=NAME_BYTES_MAX => Ok(name),
+        length => Err(format!("a name has {length} bytes, but the limit is {NAME_BYTES_MAX}")),
+    }
+}
+
+/// Shortens an error message, which can quote a schema or a value, and removes its control characters.
+fn shorten(error: &str) -> String {
+    error.chars().filter(|character| !character.is_control()).take(300).collect()
+}
+
+/// The text as it stands, if it is JSON, on one line.
+fn json(body: &[u8]) -> Result<String, &'static str> {
+    let text = std::str::from_utf8(body).map_err(|_| "the value is no text")?;
+    let parsed: Result<serde::de::IgnoredAny, _> = serde_json::from_str(text);
+    parsed.map_err(|_| "the value is no JSON")?;
+    // Within strings there are none.
+    Ok(text.trim().replace(['\n', '\r'], " "))
+}

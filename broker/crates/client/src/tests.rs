@@ -1,0 +1,164 @@
+//! The client against a node in this process, and against peers that misbehave.
+
+use std::net::SocketAddr;
+
+use broker_server::run::testing::TestNode;
+use protocol_codec::messages::{api_versions, describe_cluster, metadata};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::*;
+
+fn address(of: SocketAddr) -> Address {
+    Address::new(of.ip().to_string(), of.port())
+}
+
+/// Takes the next connection and its first request, without its length.
+async fn accept(listener: &TcpListener) -> (TcpStream, Vec<u8>) {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let request = next_request(&mut stream).await;
+    (stream, request)
+}
+
+async fn next_request(stream: &mut TcpStream) -> Vec<u8> {
+    let len = usize::try_from(stream.read_i32().await.unwrap()).unwrap();
+    let mut request = vec![0; len];
+    stream.read_exact(&mut request).await.unwrap();
+    request
+}
+
+/// An answer to ApiVersions 0 that says nothing.
+async fn answer_to(stream: &mut TcpStream, request: &[u8]) {
+    let correlation_id = i32::from_be_bytes(*request[4..].first_chunk().unwrap());
+    let response = api_versions::Response::default();
+    let buffer = BytesMut::new();
+    let answer =
+        frame::encode_response::<api_versions::Request>(buffer, 0, correlation_id, &response);
+    stream.write_all(&answer.unwrap().buf).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_requests_share_a_connection() {
+    let node = TestNode::start(&[]).await;
+    let client = Client::connect(address(node.address()), ClientConfig::default());
+    let mut calls = tokio::task::JoinSet::new();
+    for version in (0..=2).cycle().take(500) {
+        let client = client.clone();
+        calls.spawn(async move {
+            client.call(version, &api_versions::Request::default()).await.unwrap().api_keys.len()
+        });
+    }
+    let answers = calls.join_all().await;
+    assert!(answers.iter().all(|apis| *apis == answers[0]), "{answers:?}");
+    assert_eq!(*client.link().borrow(), Link::Connected);
+    let cluster = client.call(0, &describe_cluster::Request::default()).await.unwrap();
+    assert_eq!(cluster.brokers.len(), 1);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_is_gone_is_lost_and_found_again() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let at = listener.local_addr().unwrap();
+    let client = Client::connect(address(at), ClientConfig::default());
+    let mut link = client.link();
+    link.wait_for(|link| *link == Link::Connected).await.unwrap();
+    let pending = client.start(0, &api_versions::Request::default()).unwrap();
+    let (stream, _) = accept(&listener).await;
+    drop((stream, listener));
+    assert!(matches!(pending.answer().await, Err(ClientError::Disconnected { .. })));
+
+    link.wait_for(|link| matches!(link, Link::Lost(_))).await.unwrap();
+    let failed = client.call(1, &metadata::Request::default()).await;
+    assert!(matches!(failed, Err(ClientError::Unreachable { .. })), "{failed:?}");
+
+    let listener = TcpListener::bind(at).await.unwrap();
+    link.wait_for(|link| *link == Link::Connected).await.unwrap();
+    let pending = client.start(0, &api_versions::Request::default()).unwrap();
+    let (mut stream, request) = accept(&listener).await;
+    answer_to(&mut stream, &request).await;
+    pending.answer().await.unwrap();
+    drop(client);
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "it ends with its last client");
+}
+
+#[tokio::test]
+async fn a_name_without_an_address_is_tried_for_ever() {
+    let nowhere = Address::new("no-such-host.invalid", 9092);
+    let client = Client::connect(nowhere, ClientConfig::default());
+    let mut link = client.link();
+    let says = |link: &Link| matches!(link, Link::Lost(why) if why.contains("does not resolve"));
+    link.wait_for(says).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_peer_that_does_not_answer_loses_its_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peers = PeerConfig::with(&["request.timeout.ms=20"]);
+    let config = ClientConfig::for_peer(&peers, Security::default());
+    let client = Client::connect(address(listener.local_addr().unwrap()), config);
+    let failed = client.call(0, &api_versions::Request::default()).await;
+    assert!(
+        matches!(&failed, Err(ClientError::Disconnected { why, .. }) if why.ends_with(" 20 ms")),
+        "{failed:?}"
+    );
+}
+
+/// What it still holds would otherwise reach the peer when the network is whole again, after what was sent
+/// over the next connection.
+#[tokio::test]
+async fn nothing_more_arrives_over_a_connection_that_was_given_up() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request_timeout = Duration::from_millis(20);
+    let config = ClientConfig { request_timeout, ..ClientConfig::default() };
+    let client = Client::connect(address(listener.local_addr().unwrap()), config);
+    let request = api_versions::Request::default();
+    let call = client.call(0, &request);
+    let ((mut stream, _), failed) = tokio::join!(accept(&listener), call);
+    assert!(matches!(failed, Err(ClientError::Disconnected { .. })), "{failed:?}");
+    let end = stream.read(&mut [0]).await.unwrap_err();
+    assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
+}
+
+#[derive(Debug)]
+struct Expects(usize);
+
+impl Handshake for Expects {
+    fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
+        encode(0, 0, client_id, &api_versions::Request::default())
+    }
+
+    fn judge(&self, answer: Bytes) -> Result<(), String> {
+        let answer = decode::<api_versions::Request>(0, answer).map_err(|e| e.to_string())?;
+        let apis = answer.api_keys.len();
+        if apis == self.0 { Ok(()) } else { Err(format!("it has {apis} APIs")) }
+    }
+}
+
+#[tokio::test]
+async fn whoever_answers_the_handshake_wrongly_is_not_spoken_to() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let at = address(listener.local_addr().unwrap());
+    let greet = |expected| {
+        let greeting: Arc<dyn Handshake> = Arc::new(Expects(expected));
+        let config = ClientConfig { handshake: Some(greeting), ..ClientConfig::default() };
+        Client::connect(at.clone(), config)
+    };
+    tokio::spawn(async move {
+        loop {
+            let (mut stream, greeting) = accept(&listener).await;
+            answer_to(&mut stream, &greeting).await;
+            tokio::spawn(async move {
+                let request = next_request(&mut stream).await;
+                answer_to(&mut stream, &request).await;
+                std::future::pending::<()>().await;
+            });
+        }
+    });
+    let meant = greet(0);
+    meant.call(0, &api_versions::Request::default()).await.unwrap();
+    let other = greet(7);
+    let refused = other.call(0, &api_versions::Request::default()).await;
+    let error = refused.unwrap_err().to_string();
+    assert!(error.ends_with("it has 0 APIs"), "{error}");
+}

@@ -1,0 +1,53 @@
+//! The host and port of a broker or controller.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// The port of brokers, as people leave it out.
+const DEFAULT_PORT: u16 = 9092;
+
+/// Where a peer listens.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Address {
+    pub host: Arc<str>,
+    pub port: u16,
+}
+
+impl Address {
+    pub fn new(host: impl Into<Arc<str>>, port: u16) -> Self {
+        Self { host: host.into(), port }
+    }
+}
+
+impl FromStr for Address {
+    type Err = String;
+
+    /// `host:port`; an IPv6 address in brackets. Without a port Kafka's.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some((scheme, rest)) = text.split_once("://") {
+            return Err(format!("{text} is a URL; write {rest}, without {scheme}://"));
+        }
+        let malformed = || format!("{text} is no HOST:PORT");
+        let (host, port) = match text.rsplit_once(':') {
+            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+                (host, port.parse().map_err(|_| malformed())?)
+            }
+            _ => (text, DEFAULT_PORT),
+        };
+        match host.trim_matches(['[', ']']) {
+            "" => Err(malformed()),
+            host => Ok(Self::new(host, port)),
+        }
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Small building blocks that all crates of the broker use: logging, Prometheus metrics, time, principals and bounded
+//! caches.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+pub mod address;
+pub mod blocking;
+pub mod broker_epoch;
+pub mod callback;
+pub mod clock;
+pub mod extensions;
+pub mod fair_cache;
+pub mod fair_pool;
+pub mod internal_topics;
+pub mod java_text;
+pub mod logging;
+pub mod pattern;
+pub mod principal;
+pub mod prometheus;
+pub mod protobuf;
+pub mod salt;
+pub mod sasl_mechanism;
+pub mod scram;
+pub mod simulation;
+pub mod watchdog;

@@ -1,0 +1,298 @@
+//! Log lines, on stderr; and the few phrases on stdout that containers and scripts wait for.
+//!
+//! Levels can be changed at run time by logger, as `kafka-configs.sh --entity-type broker-loggers`
+//! does. Nothing is logged per request at the default level, but for faults: see [`repeats`].
+
+mod aliases;
+pub mod audit;
+mod json;
+mod one_line;
+pub mod repeats;
+mod truncate;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
+
+use one_line::OneLine;
+use truncate::TruncatedFields;
+pub use truncate::truncated;
+
+/// The loggers whose levels can be read and changed: `root`, our modules and Kafka's audit log.
+pub const LOGGERS: [&str; 11] = [
+    ROOT,
+    "broker",
+    "broker::config",
+    "broker::dispatch",
+    "broker::group",
+    "broker::handlers",
+    "broker::net",
+    "broker::replication",
+    "controller",
+    audit::TARGET,
+    "storage",
+];
+
+const ROOT: &str = "root";
+
+/// Kafka's names of levels, as they are shown and set.
+const LEVELS: [(&str, &str); 6] = [
+    ("DEBUG", "debug"),
+    ("ERROR", "error"),
+    ("FATAL", "error"),
+    ("INFO", "info"),
+    ("TRACE", "trace"),
+    ("WARN", "warn"),
+];
+
+#[derive(Debug, thiserror::Error)]
+pub enum LoggingError {
+    #[error(
+        "barnabas.log.level={level} is not valid: allowed is a level, or levels by module such as info,broker::group=debug"
+    )]
+    Level { level: String },
+    #[error("cannot start a thread for log lines: {0}")]
+    Thread(io::Error),
+    #[error("logging is set up already")]
+    Again,
+}
+
+/// The reason for rejecting a change of log levels. Each variant holds Kafka's message.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AlterLevelError {
+    /// The logger or the level does not exist.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// The request removes the level of the root logger.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+/// Log levels that can be changed at run time. Clones change the same levels.
+#[derive(Clone)]
+pub struct LogLevels {
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    /// What `barnabas.log.level` says.
+    configured: String,
+    /// Levels set at run time, by logger.
+    set: BTreeMap<&'static str, &'static str>,
+    /// None in tests, where nothing is logged.
+    reload: Option<reload::Handle<EnvFilter, Registry>>,
+}
+
+impl std::fmt::Debug for LogLevels {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LogLevels").field("filter", &self.state.lock().filter()).finish()
+    }
+}
+
+/// Sends log lines of at least `level` to stderr. Once per process.
+///
+/// # Errors
+/// A level that cannot be read, or a second call.
+pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
+    let bad_level = |_| LoggingError::Level { level: level.to_owned() };
+    let filter = EnvFilter::try_new(aliases::expand(level)).map_err(bad_level)?;
+    let (filter, handle) = reload::Layer::new(filter);
+    let colours = format == LogFormat::Text && io::IsTerminal::is_terminal(&io::stderr());
+    let lines = fmt::layer().fmt_fields(TruncatedFields);
+    let lines = lines.with_writer(move || OneLine { to: io::stderr(), colours });
+    let lines = match format {
+        LogFormat::Text => lines.with_ansi(colours).boxed(),
+        LogFormat::Json => lines.with_ansi(false).event_format(json::Json).boxed(),
+    };
+    let repeats = repeats::Repeats::start().map_err(LoggingError::Thread)?;
+    let registry = tracing_subscriber::registry().with(filter).with(lines).with(repeats);
+    registry.try_init().map_err(|_| LoggingError::Again)?;
+    let state = State { configured: level.to_owned(), set: BTreeMap::new(), reload: Some(handle) };
+    Ok(LogLevels { state: Arc::new(Mutex::new(state)) })
+}
+
+/// Says on stderr why a node does not run, to those who read JSON there: whatever the level, and also
+/// before [`init`].
+pub fn complain_in_json(sentence: &str) {
+    let lines = fmt::layer().with_writer(io::stderr).with_ansi(false).event_format(json::Json);
+    let registry = tracing_subscriber::registry().with(lines);
+    tracing::subscriber::with_default(registry, || tracing::error!("{sentence}"));
+}
+
+/// Prints a line on stdout, for those who wait for it there (containers, test harnesses).
+#[allow(clippy::print_stdout, reason = "the ready lines are waited for on stdout")]
+pub fn announce(line: &str) {
+    use std::io::Write as _;
+    let mut stdout = io::stdout().lock();
+    // Nobody may be reading; that is no reason to stop.
+    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+}
+
+/// What Kafka prints when a broker may serve, in its words.
+pub fn announce_unfenced(node_id: i32) {
+    announce(&format!(
+        "[BrokerLifecycleManager id={node_id}] The broker has caught up. \
+         Transitioning from STARTING to RECOVERY."
+    ));
+    announce(&format!(
+        "[BrokerLifecycleManager id={node_id}] The broker has been unfenced. \
+         Transitioning from RECOVERY to RUNNING."
+    ));
+}
+
+/// What Kafka prints last when a node starts, in its words.
+pub fn announce_ready(node_id: i32) {
+    announce(&format!("[KafkaRaftServer nodeId={node_id}] Kafka Server started"));
+}
+
+impl LogLevels {
+    /// Levels that nothing obeys, for tests.
+    pub fn detached(level: &str) -> Self {
+        let state = State { configured: level.to_owned(), set: BTreeMap::new(), reload: None };
+        Self { state: Arc::new(Mutex::new(state)) }
+    }
+
+    /// Every logger and its level, in Kafka's words.
+    pub fn all(&self) -> Vec<(&'static str, &'static str)> {
+        let state = self.state.lock();
+        LOGGERS.into_iter().map(|logger| (logger, state.level(logger))).collect()
+    }
+
+    /// Sets the levels of some loggers, or with None takes back what was set; all or nothing.
+    ///
+    /// # Errors
+    /// Unknown loggers or levels, in Kafka's words.
+    pub fn alter(
+        &self,
+        changes: &[(&str, Option<&str>)],
+        validate_only: bool,
+    ) -> Result<(), AlterLevelError> {
+        let mut checked = Vec::with_capacity(changes.len());
+        for (logger, level) in changes {
+            checked.push((known_logger(logger)?, known_level(logger, *level)?));
+        }
+        if validate_only {
+            return Ok(());
+        }
+        let mut state = self.state.lock();
+        for (logger, level) in checked {
+            match level {
+                Some(level) => state.set.insert(logger, level),
+                None => state.set.remove(logger),
+            };
+        }
+        let filter = EnvFilter::new(aliases::expand(&state.filter()));
+        if let Some(Err(error)) = state.reload.as_ref().map(|handle| handle.reload(filter)) {
+            tracing::error!(%error, "the log levels could not be changed");
+        }
+        Ok(())
+    }
+}
+
+fn known_logger(name: &str) -> Result<&'static str, AlterLevelError> {
+    let known = LOGGERS.into_iter().find(|logger| *logger == name);
+    known.ok_or_else(|| AlterLevelError::InvalidConfig(format!("Logger {name} does not exist!")))
+}
+
+fn known_level(logger: &str, level: Option<&str>) -> Result<Option<&'static str>, AlterLevelError> {
+    let Some(level) = level else {
+        if logger == ROOT {
+            let sentence = format!("Removing the log level of the {ROOT} logger is not allowed");
+            return Err(AlterLevelError::InvalidRequest(sentence));
+        }
+        return Ok(None);
+    };
+    let known = LEVELS.into_iter().find(|(kafka, _)| *kafka == level).map(|(_, ours)| ours);
+    known.map(Some).ok_or_else(|| {
+        let valid = LEVELS.map(|(kafka, _)| kafka).join(", ");
+        AlterLevelError::InvalidConfig(format!(
+            "Cannot set the log level of {logger} to {level} as it is not a supported log level. \
+             Valid log levels are {valid}"
+        ))
+    })
+}
+
+impl State {
+    /// The directives in force.
+    fn filter(&self) -> String {
+        let mut directives = vec![self.configured.clone()];
+        // Later directives win; the map has outer modules before inner ones.
+        if let Some(root) = self.set.get(ROOT) {
+            directives.push((*root).to_owned());
+        }
+        let of_modules = self.set.iter().filter(|(logger, _)| **logger != ROOT);
+        directives.extend(of_modules.map(|(logger, level)| format!("{logger}={level}")));
+        directives.join(",")
+    }
+
+    /// The level of a logger: its own, or that of the nearest module around it.
+    fn level(&self, logger: &str) -> &'static str {
+        let filter = self.filter();
+        let mut nearest = ("", "INFO");
+        for directive in filter.split(',') {
+            let (target, level) = directive.split_once('=').unwrap_or(("", directive));
+            let (target, level) = (target.trim(), level.trim());
+            let around = target.is_empty()
+                || logger.strip_prefix(target).is_some_and(|r| r.is_empty() || r.starts_with("::"));
+            let shown = LEVELS.iter().find(|(_, ours)| ours.eq_ignore_ascii_case(level));
+            let shown = shown.map(|(kafka, _)| *kafka);
+            if let (true, Some(shown)) = (around && target.len() >= nearest.0.len(), shown) {
+                nearest = (target, shown);
+            }
+        }
+        nearest.1
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    Text,
+    Json,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn level(levels: &LogLevels, logger: &str) -> &'static str {
+        levels.all().into_iter().find(|(name, _)| *name == logger).unwrap().1
+    }
+
+    #[test]
+    fn levels_are_inherited_set_and_taken_back() {
+        let levels = LogLevels::detached("warn,broker::group=debug");
+        assert_eq!(level(&levels, "root"), "WARN");
+        assert_eq!(level(&levels, "broker"), "WARN");
+        assert_eq!(level(&levels, "broker::group"), "DEBUG");
+        levels.alter(&[("broker", Some("TRACE")), ("root", Some("ERROR"))], false).unwrap();
+        assert_eq!(level(&levels, "broker::net"), "TRACE");
+        assert_eq!(level(&levels, "broker::group"), "DEBUG");
+        assert_eq!(level(&levels, "storage"), "ERROR");
+        levels.alter(&[("broker", None)], false).unwrap();
+        assert_eq!(level(&levels, "broker::net"), "ERROR");
+        levels.alter(&[("broker", Some("INFO"))], true).unwrap();
+        assert_eq!(level(&levels, "broker::net"), "ERROR");
+    }
+
+    #[test]
+    fn refusals_are_kafkas() {
+        let levels = LogLevels::detached("info");
+        let refusal =
+            |logger, level| levels.alter(&[(logger, level)], false).unwrap_err().to_string();
+        assert_eq!(refusal("kafka.server", Some("INFO")), "Logger kafka.server does not exist!");
+        assert_eq!(
+            refusal("root", None),
+            "Removing the log level of the root logger is not allowed"
+        );
+        assert_eq!(
+            refusal("broker", Some("LOUD")),
+            "Cannot set the log level of broker to LOUD as it is not a supported log level. \
+             Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
+        );
+    }
+}

@@ -1,0 +1,335 @@
+//! Warnings, errors and denials that repeat, per request or per second: one line and a count.
+//!
+//! Of each place in the code that logs, a line is shown when it is new within [`WINDOW`], and
+//! [`DIFFERENT_LINES_MAX`] of them at most. What is held back is counted, and the count is said
+//! when the window is over. What clients are refused is counted by client, or one could hide
+//! what another does. A window also limits bytes and the number of unauthenticated addresses, so that long names and
+//! many addresses cannot flood the log.
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::fmt::{self, Write as _};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use tracing::callsite::Identifier;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+
+use super::audit;
+use super::truncate::Truncate;
+use crate::principal::Principal;
+
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// A start that finds damage in many partitions names these.
+const DIFFERENT_LINES_MAX: usize = 100;
+
+/// So many clients are told apart within a window; those beyond share what one has.
+const CLIENTS_MAX: usize = 1000;
+
+/// The lower limit for clients without a principal, because one attacker can have any number of addresses.
+const ANONYMOUS_CLIENTS_MAX: usize = 16;
+
+/// A source's lines are suppressed for the rest of a window once they have this many bytes.
+const BYTES_MAX: usize = 64 << 10;
+
+thread_local! {
+    /// Whom the line is about that this thread logs.
+    static CLIENT: RefCell<Option<Client>> = const { RefCell::new(None) };
+}
+
+/// Whose lines are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Client {
+    pub principal: Principal,
+    pub host: IpAddr,
+}
+
+/// Runs `log`, which logs one line, under the rate limit of `client`. This also limits a line of level INFO.
+pub fn about(client: Client, log: impl FnOnce()) {
+    CLIENT.set(Some(client));
+    log();
+    CLIENT.set(None);
+}
+
+/// Holds lines back. To be put around everything that writes lines.
+#[derive(Debug)]
+pub(super) struct Repeats(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// As many as there are places in the code and [`CLIENTS_MAX`], at most.
+    places: Mutex<HashMap<Source, Place>>,
+    hashes: RandomState,
+    wake: Condvar,
+}
+
+/// Where lines come from.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Source {
+    place: Identifier,
+    client: Option<Client>,
+}
+
+#[derive(Debug)]
+struct Place {
+    metadata: &'static Metadata<'static>,
+    since: Instant,
+    /// Hashes: what clients name may be long.
+    shown: HashSet<u64>,
+    shown_bytes: usize,
+    held_back: Option<HeldBack>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct HeldBack {
+    count: u64,
+    /// One of them.
+    example: String,
+}
+
+impl Source {
+    fn is_anonymous(&self) -> bool {
+        static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
+        self.client.as_ref().is_some_and(|client| client.principal == *ANONYMOUS)
+    }
+}
+
+impl Place {
+    fn is_full(&self) -> bool {
+        self.shown.len() >= DIFFERENT_LINES_MAX || self.shown_bytes >= BYTES_MAX
+    }
+}
+
+impl Repeats {
+    /// # Errors
+    /// There is no thread to say the counts.
+    pub(super) fn start() -> io::Result<Self> {
+        let shared = Arc::new(Shared::default());
+        let counts = Arc::clone(&shared);
+        let name = "log-repeats".to_owned();
+        std::thread::Builder::new().name(name).spawn(move || counts.say_counts())?;
+        Ok(Self(shared))
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Repeats {
+    fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        let client = CLIENT.take();
+        let is_of_client = client.is_some() || metadata.target() == audit::TARGET;
+        let limited_from = if is_of_client { Level::INFO } else { Level::WARN };
+        let is_count = metadata.module_path() == Some(module_path!());
+        if is_count || *metadata.level() > limited_from {
+            return true;
+        }
+        let source = Source { place: metadata.callsite(), client };
+        if self.0.is_held_back(&source) {
+            return false;
+        }
+        let mut line = Line::default();
+        event.record(&mut Truncate(&mut line));
+        self.0.is_new(source, metadata, line.0, Instant::now())
+    }
+}
+
+impl Shared {
+    /// Counts a line of which nothing is to be said, whatever it says: one request can cause 100,000 of them, and
+    /// to write each would take longer than all the rest.
+    fn is_held_back(&self, source: &Source) -> bool {
+        let mut places = self.places.lock();
+        let Some(place) = places.get_mut(source) else { return false };
+        if !place.is_full() {
+            return false;
+        }
+        place.held_back.as_mut().map(|held_back| held_back.count += 1).is_some()
+    }
+
+    fn is_new(
+        &self,
+        mut source: Source,
+        metadata: &'static Metadata<'static>,
+        line: String,
+        now: Instant,
+    ) -> bool {
+        let hash = self.hashes.hash_one(&line);
+        let mut places = self.places.lock();
+        let anonymous = || places.keys().filter(|source| source.is_anonymous()).count();
+        if !places.contains_key(&source)
+            && (places.len() >= CLIENTS_MAX
+                || source.is_anonymous() && anonymous() >= ANONYMOUS_CLIENTS_MAX)
+        {
+            source.client = None;
+        }
+        if places.is_empty() {
+            // Its window is the first to be over.
+            self.wake.notify_one();
+        }
+        let place = places.entry(source).or_insert_with(|| Place {
+            metadata,
+            since: now,
+            shown: HashSet::new(),
+            shown_bytes: 0,
+            held_back: None,
+        });
+        if !place.is_full() && place.shown.insert(hash) {
+            place.shown_bytes += line.len();
+            return true;
+        }
+        let count = place.held_back.take().map_or(0, |held_back| held_back.count) + 1;
+        place.held_back = Some(HeldBack { count, example: line });
+        false
+    }
+
+    /// What was held back in windows that are over; they begin anew with the next line.
+    fn take_over(&self, now: Instant) -> Vec<(&'static Metadata<'static>, HeldBack)> {
+        let is_over = |_: &Source, place: &mut Place| now >= place.since + WINDOW;
+        let over = self.places.lock().extract_if(is_over).collect::<Vec<_>>();
+        over.into_iter().filter_map(|(_, place)| Some((place.metadata, place.held_back?))).collect()
+    }
+
+    fn say_counts(&self) {
+        loop {
+            let mut places = self.places.lock();
+            match places.values().map(|place| place.since + WINDOW).min() {
+                Some(over) => drop(self.wake.wait_until(&mut places, over)),
+                None => self.wake.wait(&mut places),
+            }
+            drop(places);
+            for (metadata, HeldBack { count, example }) in self.take_over(Instant::now()) {
+                let seconds = WINDOW.as_secs();
+                match *metadata.level() {
+                    Level::ERROR => {
+                        tracing::error!(
+                            count,
+                            "More lines like this within {seconds} s: {example}"
+                        );
+                    }
+                    Level::WARN => {
+                        tracing::warn!(count, "More lines like this within {seconds} s: {example}");
+                    }
+                    _ if metadata.target() == audit::TARGET => tracing::info!(
+                        target: audit::TARGET,
+                        count,
+                        "More lines like this within {seconds} s: {example}"
+                    ),
+                    _ => {
+                        tracing::info!(count, "More lines like this within {seconds} s: {example}")
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The message and the fields of an event.
+#[derive(Default)]
+struct Line(String);
+
+impl Visit for Line {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let space = if self.0.is_empty() { "" } else { " " };
+        // Writing to a string cannot fail.
+        let _ = match field.name() {
+            "message" => write!(self.0, "{space}{value:?}"),
+            name => write!(self.0, "{space}{name}={value:?}"),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing_subscriber::layer::SubscriberExt as _;
+
+    use super::*;
+
+    /// Counts what gets through.
+    #[derive(Clone, Default)]
+    struct Seen(Arc<Mutex<Vec<String>>>);
+
+    impl<S: Subscriber> Layer<S> for Seen {
+        fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
+            let mut line = Line::default();
+            event.record(&mut line);
+            self.0.lock().push(line.0);
+        }
+    }
+
+    #[test]
+    fn equal_lines_become_one_and_a_count() {
+        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
+        let repeats = Repeats(Arc::clone(&shared));
+        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(repeats);
+        let before = Instant::now();
+        tracing::subscriber::with_default(subscriber, || {
+            for number in 0..500 {
+                tracing::error!(partition = number % 2, "Append failed");
+                tracing::warn!(number, "All different");
+                tracing::info!("Not a fault");
+                tracing::info!(target: audit::TARGET, "Denied");
+            }
+        });
+        let lines = seen.0.lock();
+        let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
+        assert_eq!(count("Append failed"), 2);
+        assert_eq!(count("All different"), DIFFERENT_LINES_MAX);
+        assert_eq!(count("Not a fault"), 500);
+        assert_eq!(count("Denied"), 1);
+
+        assert!(shared.take_over(before).is_empty());
+        let over = Instant::now() + WINDOW;
+        let mut counts: Vec<_> = shared.take_over(over).into_iter().map(|(_, held)| held).collect();
+        counts.sort_by_key(|held| held.count);
+        let held = |count, example: &str| HeldBack { count, example: example.to_owned() };
+        let different = held(400, "All different number=100");
+        let denied = held(499, "Denied");
+        assert_eq!(counts, [different, held(498, "Append failed partition=1"), denied]);
+        assert!(shared.take_over(over).is_empty());
+    }
+
+    #[test]
+    fn who_is_denied_much_hides_no_other() {
+        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
+        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(Repeats(shared));
+        let deny = |name: &str, what: usize| {
+            let client = Client { principal: Principal::user(name), host: [10, 0, 0, 1].into() };
+            about(client, || tracing::info!(target: audit::TARGET, "{name} is denied {what}"));
+        };
+        tracing::subscriber::with_default(subscriber, || {
+            (0..500).for_each(|what| deny("mallory", what));
+            deny("bob", 1);
+            (0..2 * CLIENTS_MAX).for_each(|number| deny(&format!("user-{number}"), 1));
+        });
+        let lines = seen.0.lock();
+        let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
+        assert_eq!(count("mallory"), DIFFERENT_LINES_MAX);
+        assert_eq!(count("bob"), 1);
+        assert_eq!(count("user-"), CLIENTS_MAX - 2 + DIFFERENT_LINES_MAX);
+    }
+
+    #[test]
+    fn many_addresses_and_long_names_do_not_flood_the_log() {
+        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
+        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(Repeats(shared));
+        let log = |principal, host: u8, text: &str| {
+            let client = Client { principal, host: [10, 0, 0, host].into() };
+            about(client, || tracing::info!("{host} {text}"));
+        };
+        tracing::subscriber::with_default(subscriber, || {
+            (0..=255).for_each(|host| log(Principal::anonymous(), host, "anonymous"));
+            for number in 0..100 {
+                log(Principal::user("mallory"), 1, &format!("long {number:4000}"));
+            }
+        });
+        let lines = seen.0.lock();
+        let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
+        assert_eq!(count("anonymous"), ANONYMOUS_CLIENTS_MAX + DIFFERENT_LINES_MAX);
+        assert_eq!(count("long"), BYTES_MAX.div_ceil(4007));
+    }
+}

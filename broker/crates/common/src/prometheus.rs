@@ -1,0 +1,5 @@
+//! Building blocks for Prometheus metrics: the text format, histograms and rates.
+
+pub mod exposition;
+pub mod histogram;
+pub mod recent;

@@ -1,0 +1,80 @@
+//! A count and how fast it grows, for paths that read no clock: only who looks does.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// A rate tells of the last one or two of these, as Kafka's do; where nobody has looked for longer, of the
+/// time since then.
+const WINDOW: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub struct Recent {
+    count: AtomicU64,
+    marks: Mutex<Marks>,
+}
+
+/// Earlier counts, and when they were.
+#[derive(Clone, Copy, Debug)]
+struct Marks {
+    /// What the rate begins at.
+    older: (Instant, u64),
+    /// What takes its place next.
+    newer: (Instant, u64),
+}
+
+impl Recent {
+    pub fn new(now: Instant) -> Self {
+        let begin = (now, 0);
+        let marks = Mutex::new(Marks { older: begin, newer: begin });
+        Self { count: AtomicU64::new(0), marks }
+    }
+
+    pub fn add_one(&self) {
+        self.add(1);
+    }
+
+    pub fn add(&self, times: u64) {
+        self.count.fetch_add(times, Relaxed);
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count.load(Relaxed)
+    }
+
+    pub fn per_second(&self, now: Instant) -> f64 {
+        let count = self.count();
+        let mut marks = self.marks.lock();
+        if now.saturating_duration_since(marks.newer.0) >= WINDOW {
+            marks.older = std::mem::replace(&mut marks.newer, (now, count));
+        }
+        let (since, before) = marks.older;
+        // What has just begun is measured as if it had been silent before.
+        let elapsed = now.saturating_duration_since(since).max(WINDOW);
+        count.saturating_sub(before) as f64 / elapsed.as_secs_f64()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_tells_of_now_and_not_of_last_week() {
+        let begin = Instant::now();
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        let recent = Recent::new(begin);
+        let add = |times: u64| (0..times).for_each(|_| recent.add_one());
+        add(60);
+        assert_eq!([1, 15, 30].map(|second| recent.per_second(at(second))), [2.0; 3]);
+        add(30);
+        assert_eq!(recent.per_second(at(45)), 2.0, "90 in 45 s");
+        assert_eq!(recent.per_second(at(60)), 1.0, "30 in the last 30 s");
+        assert_eq!([90, 120].map(|second| recent.per_second(at(second))), [0.0; 2]);
+        // Nobody has looked for an hour.
+        add(36);
+        assert_eq!(recent.per_second(at(120 + 3600)), 0.01);
+        assert_eq!(recent.count(), 126);
+    }
+}

@@ -1,0 +1,58 @@
+//! Protobuf's wire format: numbered fields, each a number or bytes.
+
+/// A field as it lies there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Value<'a> {
+    /// A varint, or 4 or 8 bytes.
+    Number(u64),
+    Bytes(&'a [u8]),
+}
+
+/// The fields of a message. After an error comes nothing.
+pub fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Result<(u64, Value<'_>), &'static str>> {
+    std::iter::from_fn(move || {
+        if bytes.is_empty() {
+            return None;
+        }
+        let field = next(&mut bytes);
+        if field.is_err() {
+            bytes = &[];
+        }
+        Some(field)
+    })
+}
+
+fn next<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Value<'a>), &'static str> {
+    let tag = varint(bytes)?;
+    let value = match tag & 7 {
+        0 => Value::Number(varint(bytes)?),
+        1 => Value::Number(u64::from_le_bytes(array(bytes)?)),
+        2 => {
+            let length = usize::try_from(varint(bytes)?).map_err(|_| "a length is too large")?;
+            let (taken, rest) = bytes.split_at_checked(length).ok_or("it ends too early")?;
+            *bytes = rest;
+            Value::Bytes(taken)
+        }
+        5 => Value::Number(u32::from_le_bytes(array(bytes)?).into()),
+        _ => return Err("a field of no known type"),
+    };
+    Ok((tag >> 3, value))
+}
+
+pub fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
+    let mut number = 0_u64;
+    for shift in (0..64).step_by(7) {
+        let [byte] = array(bytes)?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(number);
+        }
+    }
+    Err("a number does not end")
+}
+
+pub fn array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], &'static str> {
+    let (taken, rest) = bytes.split_first_chunk().ok_or("it ends too early")?;
+    *bytes = rest;
+    Ok(*taken)
+}

@@ -1,0 +1,46 @@
+//! The SASL mechanisms that Barnabas supports.
+
+use std::fmt;
+
+/// A mechanism that works here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SaslMechanism {
+    Plain,
+    ScramSha256,
+    ScramSha512,
+    /// For clients only: nodes fetch no tokens.
+    OauthBearer,
+}
+
+impl SaslMechanism {
+    pub const ALL: [Self; 4] =
+        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OauthBearer];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::ScramSha256 => "SCRAM-SHA-256",
+            Self::ScramSha512 => "SCRAM-SHA-512",
+            Self::OauthBearer => "OAUTHBEARER",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
+    }
+
+    /// The login module that has its options in JAAS settings.
+    pub fn module(self) -> &'static str {
+        match self {
+            Self::Plain => "PlainLoginModule",
+            Self::ScramSha256 | Self::ScramSha512 => "ScramLoginModule",
+            Self::OauthBearer => "OAuthBearerLoginModule",
+        }
+    }
+}
+
+impl fmt::Display for SaslMechanism {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

@@ -1,0 +1,69 @@
+//! Settings of a node in a cluster that are honoured, and hurt only later: each is said once, at the start.
+
+use std::net::IpAddr;
+
+use broker_common::internal_topics::replication_warnings;
+
+use super::BrokerConfig;
+
+pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
+    let quorum = &config.controller.quorum;
+    if quorum.is_empty() {
+        return Vec::new();
+    }
+    // The number of brokers is not known yet. Most clusters have at least one for each controller.
+    let factor = |topic: &str| config.internal_replication_factor(topic);
+    let mut advice = replication_warnings(quorum.len().max(2), factor);
+    let listeners = &config.listeners;
+    let inter_broker = listeners.advertised.iter().find(|one| one.name == listeners.inter_broker);
+    let is_elsewhere = quorum.iter().any(|node| !is_loopback(&node.address.host));
+    if let Some(endpoint) = inter_broker.filter(|one| is_elsewhere && is_loopback(&one.host)) {
+        advice.push(format!(
+            "advertised.listeners: {endpoint} is where other brokers look for this one, and on another \
+             machine that is they themselves. Advertise a name that they can reach, or name another \
+             listener in inter.broker.listener.name"
+        ));
+    }
+    advice
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.parse().map_or(host == "localhost", |ip: IpAddr| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{BrokerConfig, Sources};
+
+    const THREE: [&str; 3] = [
+        "listeners=PLAINTEXT://:9092,CONTROLLER://:9093",
+        "controller.listener.names=CONTROLLER",
+        "offsets.topic.replication.factor=3",
+    ];
+
+    fn warnings(more: &[&str]) -> String {
+        let overrides = THREE.iter().chain(more).map(|given| (*given).to_owned()).collect();
+        let sources = Sources { overrides, ..Sources::default() };
+        BrokerConfig::load(&sources).unwrap().warnings.join("\n")
+    }
+
+    #[test]
+    fn a_cluster_that_will_not_go_on_without_a_node_is_told() {
+        const VOTERS: &str =
+            "controller.quorum.voters=1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093";
+        const HERE: &str = "controller.quorum.voters=1@localhost:1,2@localhost:2,3@localhost:3";
+        const LOCAL: &str = "advertised.listeners=PLAINTEXT://localhost:9092";
+        for (more, said) in [
+            (&[VOTERS][..], ""),
+            (&[VOTERS, "offsets.topic.replication.factor=1"], "consumer groups"),
+            (&[VOTERS, "transaction.state.log.replication.factor=2"], "transactions"),
+            (&[VOTERS, "share.coordinator.state.topic.replication.factor=1"], "share groups"),
+            (&[VOTERS, LOCAL], "PLAINTEXT://localhost:9092 is where other brokers look"),
+            (&[HERE, LOCAL], ""),
+        ] {
+            let warnings = warnings(more);
+            assert!(warnings.contains(said), "{more:?}: {warnings}");
+            assert_eq!(warnings.is_empty(), said.is_empty(), "{more:?}: {warnings}");
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Whether configs that somebody wants to set at run time may be: Kafka's checks in Kafka's words.
+
+mod broker;
+
+use std::collections::BTreeMap;
+
+use super::group_protocols::STREAMS_ASSIGNOR;
+use super::settings::broker_key;
+use super::table::{self, Kind, Scope};
+use super::value::{self, Value};
+use super::{BrokerConfig, log_config};
+
+/// Configs of one resource by name.
+pub type Configs<'a> = BTreeMap<&'a str, &'a str>;
+
+/// A change that is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AlterError {
+    /// Error code INVALID_CONFIG.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// Error code INVALID_REQUEST.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+use AlterError::{InvalidConfig, InvalidRequest};
+use broker_common::logging::AlterLevelError;
+use broker_common::pattern::Pattern;
+
+impl BrokerConfig {
+    /// Checks the configs a topic would have.
+    ///
+    /// # Errors
+    /// An unknown name, a bad value, or values that contradict each other or the broker's.
+    pub fn validate_topic_configs(&self, configs: &Configs<'_>) -> Result<(), AlterError> {
+        let mut values = BTreeMap::new();
+        for (name, text) in configs {
+            let key = table::find(Scope::Topic, name)
+                .ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
+            let value = value::parse(key, name, text);
+            values.insert(*name, value.map_err(|invalid| InvalidConfig(invalid.sentence))?);
+        }
+        if values.get("remote.storage.enable") == Some(&Value::Boolean(true)) {
+            return Err(InvalidConfig(
+                "Tiered Storage functionality is disabled in the broker. \
+                 Topic cannot be configured with remote log storage."
+                    .to_owned(),
+            ));
+        }
+        let log = self.log_config(configs.iter().map(|(name, text)| (*name, *text)));
+        let (min, max) = (log.min_compaction_lag_ms, log.max_compaction_lag_ms);
+        if min > max {
+            return Err(InvalidConfig(format!(
+                "conflict topic config setting min.compaction.lag.ms ({min}) > \
+                 max.compaction.lag.ms ({max})"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks the configs a group would have.
+    ///
+    /// # Errors
+    /// An unknown name, a bad value, or one outside the range the broker keys allow.
+    pub fn validate_group_configs(
+        &self,
+        group: &str,
+        configs: &Configs<'_>,
+    ) -> Result<(), AlterError> {
+        if group.is_empty() {
+            return Err(InvalidRequest("Default group resources are not allowed.".to_owned()));
+        }
+        for name in configs.keys() {
+            if table::find(Scope::Group, name).is_none() {
+                return Err(InvalidConfig(format!("Unknown group config name: {name}")));
+            }
+        }
+        for (name, text) in configs {
+            let Some(key) = table::find(Scope::Group, name) else { continue };
+            let value = value::parse(key, name, text);
+            let value = value.map_err(|invalid| InvalidConfig(invalid.sentence))?;
+            match &value {
+                Value::Number(number) => self.within_group_range(name, *number)?,
+                Value::Text(assignor)
+                    if *name == "streams.assignor.name" && assignor != STREAMS_ASSIGNOR =>
+                {
+                    return Err(InvalidConfig(format!(
+                        "{name} '{assignor}' is not a registered task assignor. Registered assignors are: \
+                         [{STREAMS_ASSIGNOR}]."
+                    )));
+                }
+                Value::Text(topic)
+                    if *name == "errors.deadletterqueue.topic.name" && topic.starts_with("__") =>
+                {
+                    return Err(InvalidConfig(format!(
+                        "{name}: DLQ topic name must not start with '__'"
+                    )));
+                }
+                Value::List(_) if value::names_one_twice(text) => {
+                    return Err(InvalidConfig(format!(
+                        "{name} must not contain duplicate tag keys."
+                    )));
+                }
+                _ => {}
+            }
+        }
+        for protocol in ["consumer", "share", "streams"] {
+            self.session_outlasts_heartbeat(protocol, configs)?;
+        }
+        Ok(())
+    }
+
+    /// What the broker lets groups set, from and to, where it has bounds.
+    pub(super) fn group_range(&self, name: &str) -> (Option<i64>, Option<i64>) {
+        let [min, max] = table::group_bounds(name).map(|key| self.number(key?));
+        (min, max)
+    }
+
+    fn within_group_range(&self, name: &str, number: i64) -> Result<(), AlterError> {
+        match self.group_range(name) {
+            (Some(min), Some(max)) if !(min..=max).contains(&number) => {
+                Err(InvalidConfig(format!("{name} must be in the range {min} to {max} inclusive.")))
+            }
+            (None, Some(max)) if number > max => {
+                Err(InvalidConfig(format!("{name} must be less than or equal to {max}")))
+            }
+            (Some(min), None) if number < min => {
+                Err(InvalidConfig(format!("{name} must be greater than or equal to {min}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn session_outlasts_heartbeat(
+        &self,
+        protocol: &str,
+        configs: &Configs<'_>,
+    ) -> Result<(), AlterError> {
+        let effective = |name: &str| {
+            let key = table::find(Scope::Group, name)?;
+            let value = match configs.get(name) {
+                Some(text) => value::parse(key, name, text).ok(),
+                None => log_config::default_value(&self.layers, key),
+            };
+            if let Some(Value::Number(number)) = value { Some(number) } else { None }
+        };
+        let session = format!("{protocol}.session.timeout.ms");
+        let heartbeat = format!("{protocol}.heartbeat.interval.ms");
+        match (effective(&session), effective(&heartbeat)) {
+            (Some(s), Some(h)) if s <= h => {
+                Err(InvalidConfig(format!("{session} must be greater than {heartbeat}.")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn number(&self, name: &str) -> Option<i64> {
+        match self.layers.value(name) {
+            Ok(Some(Value::Number(number))) => Some(number),
+            _ => None,
+        }
+    }
+}
+
+/// Checks the configs a client-metrics subscription would have (KIP-714).
+///
+/// # Errors
+/// An unknown name or a bad value.
+pub fn validate_client_metrics_configs(
+    subscription: &str,
+    configs: &Configs<'_>,
+) -> Result<(), AlterError> {
+    if subscription.is_empty() {
+        return Err(InvalidRequest("Subscription name can't be empty".to_owned()));
+    }
+    for (name, text) in configs {
+        let key = table::find(Scope::ClientMetrics, name).ok_or_else(|| {
+            InvalidRequest(format!("Unknown client metrics configuration: {name}"))
+        })?;
+        let value = value::parse(key, name, text);
+        match value.map_err(|invalid| InvalidConfig(invalid.sentence))? {
+            Value::Number(ms) if !(100..=3_600_000).contains(&ms) => {
+                return Err(InvalidRequest(format!(
+                    "Invalid value {ms} for interval.ms, interval must be between 100 and 3600000 \
+                     (1 hour)"
+                )));
+            }
+            Value::List(patterns) if *name == "match" => {
+                for pattern in &patterns {
+                    client_match(pattern)?;
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn client_match(pattern: &str) -> Result<(), AlterError> {
+    const SELECTORS: [&str; 6] = [
+        "client_instance_id",
+        "client_id",
+        "client_software_name",
+        "client_software_version",
+        "client_source_address",
+        "client_source_port",
+    ];
+    if let Some((selector, expression)) = pattern.split_once('=')
+        && SELECTORS.contains(&selector.trim())
+        && Pattern::new(expression.trim()).is_ok()
+    {
+        return Ok(());
+    }
+    Err(InvalidConfig(format!("Illegal client matching pattern: {pattern}")))
+}
+
+/// Whether the config is a list, to which elements can be added and from which they can be taken.
+pub fn is_list(scope: Scope, name: &str) -> bool {
+    let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
+    key.is_some_and(|key| key.kind == Kind::List)
+}
+
+/// The elements of a list that is not set, from which an addition starts.
+pub fn list_default(scope: Scope, name: &str) -> Option<&'static str> {
+    let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
+    key?.default
+}
+
+/// How Kafka begins to say that a change is meant for another broker, by what is to change.
+pub const CONFIGS_OF_ANOTHER: &str = "Unexpected broker id, expected";
+pub const LOGGERS_OF_ANOTHER: &str = "Unexpected node id. Expected";
+
+/// Whether a resource's name is the id of this broker: others are asked themselves, as `of_another`
+/// begins to say.
+///
+/// # Errors
+/// A name that is no broker id, or another broker's.
+pub fn must_be_this_broker(
+    resource_name: &str,
+    node_id: i32,
+    of_another: &str,
+) -> Result<(), AlterError> {
+    match resource_name.parse::<i32>() {
+        Err(_) => {
+            Err(InvalidRequest(format!("Node id must be an integer, but it is: {resource_name}")))
+        }
+        Ok(id) if id != node_id => {
+            Err(InvalidRequest(format!("{of_another} {node_id}, but received {resource_name}")))
+        }
+        Ok(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;
+
+impl From<AlterLevelError> for AlterError {
+    fn from(error: AlterLevelError) -> Self {
+        match error {
+            AlterLevelError::InvalidConfig(message) => Self::InvalidConfig(message),
+            AlterLevelError::InvalidRequest(message) => Self::InvalidRequest(message),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Who decides what clients may do, and who needs no permission.
+
+use std::collections::HashSet;
+
+use broker_common::java_text;
+use broker_common::principal::Principal;
+
+use super::error::ConfigError;
+use super::listeners::Listeners;
+use super::settings::Layers;
+use super::value::split_list;
+
+const AUTHORIZER: &str = "authorizer.class.name";
+const SUPER_USERS: &str = "super.users";
+const EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const EARLY: &str = "early.start.listeners";
+
+/// The authorizer that is there, by Kafka's name.
+const CLASS_NAME: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+/// What ZooKeeper's clusters had, and Kafka 4 has no more.
+const FORMER_CLASS_NAMES: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+
+/// Who needs no access control entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exceptions {
+    /// `super.users`
+    pub super_users: HashSet<Principal>,
+    /// `allow.everyone.if.no.acl.found`
+    pub everyone_if_no_acl_found: bool,
+}
+
+/// `None`: everybody may do everything.
+pub(super) fn build(
+    layers: &Layers,
+    listeners: &Listeners,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Exceptions>, ConfigError> {
+    check_early_listeners(layers, listeners)?;
+    let given = layers.given(AUTHORIZER);
+    let class = given.map_or("", |setting| java_text::trim(&setting.value));
+    if class.is_empty() {
+        for key in [SUPER_USERS, EVERYONE] {
+            if let Some(setting) = layers.given(key) {
+                let origin = &setting.origin;
+                warnings.push(format!(
+                    "{origin}: {key} has no effect without {AUTHORIZER}: everybody may do everything"
+                ));
+            }
+        }
+        return Ok(None);
+    }
+    if FORMER_CLASS_NAMES.contains(&class) {
+        let why = format!(
+            "Kafka 4 dropped it with ZooKeeper; use {CLASS_NAME}, which reads the same ACLs"
+        );
+        return Err(ConfigError::refused(AUTHORIZER, given, why));
+    }
+    if class != CLASS_NAME {
+        let why =
+            format!("Java classes cannot run here; the authorizer that is there is {CLASS_NAME}");
+        return Err(ConfigError::refused(AUTHORIZER, given, why));
+    }
+    let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
+    let everyone = layers.given(EVERYONE);
+    Ok(Some(Exceptions {
+        super_users: super_users(layers, warnings)?,
+        everyone_if_no_acl_found: everyone.is_some_and(|setting| is_true(&setting.value)),
+    }))
+}
+
+fn super_users(
+    layers: &Layers,
+    warnings: &mut Vec<String>,
+) -> Result<HashSet<Principal>, ConfigError> {
+    let setting = layers.given(SUPER_USERS);
+    let refused = |text| {
+        let why =
+            format!("{text:?} is no principal; give them as User:alice, separated by semicolons");
+        ConfigError::refused(SUPER_USERS, setting, why)
+    };
+    let listed = setting.map_or("", |setting| &setting.value);
+    let users = listed_principals(listed).map(|one| one.map_err(refused));
+    let users = users.collect::<Result<HashSet<_>, _>>()?;
+    // Names of certificates hold commas, so it may be one name, as in Kafka. It never is.
+    let are_two =
+        |user: &&Principal| user.name.split(',').any(|part| part.trim().starts_with("User:"));
+    if let Some(two) = users.iter().find(are_two) {
+        warnings.push(format!("{SUPER_USERS}: {two} is one user; separate several by semicolons"));
+    }
+    Ok(users)
+}
+
+/// The principals that `super.users` lists, and what is none.
+pub fn listed_principals(text: &str) -> impl Iterator<Item = Result<Principal, &str>> {
+    let listed = text.split(';').map(java_text::trim).filter(|text| !text.is_empty());
+    listed.map(|text| Principal::parse(text).ok_or(text))
+}
+
+/// Only listeners that there are can start early. Those of controllers always do, as they have to: the
+/// metadata comes by them. Others may, and do not.
+fn check_early_listeners(layers: &Layers, listeners: &Listeners) -> Result<(), ConfigError> {
+    let Some(setting) = layers.given(EARLY) else { return Ok(()) };
+    let there = |name: &str| {
+        let mut all = listeners.bound.iter().chain(&listeners.controller);
+        all.any(|endpoint| endpoint.name.eq_ignore_ascii_case(name))
+            || listeners.to_controllers.as_deref().is_some_and(|to| to.eq_ignore_ascii_case(name))
+    };
+    match split_list(&setting.value).into_iter().find(|name| !name.is_empty() && !there(name)) {
+        None => Ok(()),
+        Some(name) => {
+            let why = format!("listener {name} is not in listeners or controller.listener.names");
+            Err(ConfigError::refused(EARLY, Some(setting), why))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BrokerConfig, Sources};
+
+    #[test]
+    fn unicode_spaces_in_authorizer_settings_are_not_trimmed() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("server.properties");
+        std::fs::write(&file, "super.users= User:bob\\u2003 ;User:admin\\u00a0\n").unwrap();
+        let load = |class: &str| {
+            let overrides = vec![format!("{AUTHORIZER}={class}"), format!("{EVERYONE}=true\u{a0}")];
+            BrokerConfig::load(&Sources {
+                file: Some(file.clone()),
+                overrides,
+                ..Sources::default()
+            })
+        };
+        let super_users = ["bob\u{2003}", "admin\u{a0}"].map(Principal::user).into();
+        let expected = Exceptions { super_users, everyone_if_no_acl_found: false };
+        assert_eq!(load(CLASS_NAME).unwrap().config.authorizer, Some(expected));
+        let error = load("\u{a0}").unwrap_err().to_string();
+        assert!(error.contains(AUTHORIZER), "{error}");
+    }
+}

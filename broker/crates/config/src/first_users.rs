@@ -1,0 +1,212 @@
+//! The users that the settings give to the cluster: where nobody can log in without a credential, nobody could
+//! make the first one either. They are written as for `kafka-storage.sh format --add-scram`, and count as long as
+//! the cluster has never heard of them.
+
+use std::fmt;
+use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use broker_common::salt;
+use broker_common::scram::{ScramKeys, ScramMechanism};
+use controller::image::security::ScramCredential;
+
+/// What to write instead of something else.
+const FORM: &str = "users are written as SCRAM-SHA-512=[name=admin,password=...]";
+
+/// What the cluster takes. A user gets the fewest unless he asks for more.
+const ITERATIONS: RangeInclusive<u32> =
+    ScramMechanism::ITERATIONS_MIN..=ScramMechanism::ITERATIONS_MAX;
+
+/// One `SCRAM-SHA-256=[name=alice,password=secret]`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct FirstUser {
+    name: String,
+    mechanism: ScramMechanism,
+    iterations: NonZeroU32,
+    salt: Option<Vec<u8>>,
+    secret: Secret,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Secret {
+    Password(String),
+    Salted(Vec<u8>),
+}
+
+/// Reads any number of users, with commas or blanks between them.
+///
+/// # Errors
+/// What is wrong, without any secret.
+pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
+    let is_between = |c: char| c == ',' || c == ';' || c.is_whitespace();
+    let mut users = Vec::new();
+    let mut rest = text.trim_matches(is_between);
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once('=').ok_or(FORM)?;
+        let mechanism = ScramMechanism::from_name(name).ok_or(FORM)?;
+        let settings = after.strip_prefix('[').ok_or_else(|| format!("{name}= wants a [ next"))?;
+        // A password may hold brackets: the end is where another user begins, or nothing.
+        let mut ends = settings.match_indices(']').map(|(at, _)| settings.split_at(at));
+        let (settings, next) = ends
+            .find_map(|(settings, next)| {
+                let next = next[1..].trim_start_matches(is_between);
+                (next.is_empty() || next.starts_with("SCRAM-")).then_some((settings, next))
+            })
+            .ok_or_else(|| format!("{name}=[ is not closed by a ]"))?;
+        users.push(FirstUser::parse(mechanism, settings)?);
+        rest = next;
+    }
+    Ok(users)
+}
+
+impl FirstUser {
+    fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, String> {
+        let (mut name, mut password, mut salted) = (None, None, None);
+        let (mut salt, mut iterations) = (None, *ITERATIONS.start());
+        let bytes =
+            |key, text| BASE64_STANDARD.decode(text).map_err(|_| format!("{key} is no base64"));
+        for setting in settings.split(',') {
+            let (key, value) = setting.split_once('=').ok_or("a setting has no =")?;
+            let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+            let value = unquoted.unwrap_or(value);
+            match key.trim() {
+                "name" => name = Some(value.to_owned()),
+                "password" => password = Some(Secret::Password(value.to_owned())),
+                "saltedpassword" => {
+                    salted = Some(Secret::Salted(bytes("saltedpassword", value)?));
+                }
+                "salt" => salt = Some(bytes("salt", value)?),
+                "iterations" => {
+                    let given = value.parse().ok();
+                    iterations = given.filter(|n| ITERATIONS.contains(n)).ok_or_else(|| {
+                        format!("iterations are {} to {}", ITERATIONS.start(), ITERATIONS.end())
+                    })?;
+                }
+                // What it is may be the rest of a password that holds a comma.
+                _ => {
+                    return Err(
+                        "only name, password, salt, iterations and saltedpassword are known; \
+                                 a password cannot hold a comma here"
+                            .to_owned(),
+                    );
+                }
+            }
+        }
+        let name = name.filter(|name| !name.is_empty()).ok_or("a user has no name=")?;
+        let secret = password.or(salted).ok_or_else(|| format!("{name} has no password="))?;
+        if secret.is_empty() {
+            return Err(format!("the password of {name} is empty: everybody would get in by it"));
+        }
+        if matches!(secret, Secret::Salted(_)) && salt.is_none() {
+            return Err(format!("the saltedpassword of {name} needs its salt"));
+        }
+        let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        Ok(Self { name, mechanism, iterations, salt, secret })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn mechanism(&self) -> ScramMechanism {
+        self.mechanism
+    }
+
+    /// What the cluster keeps of the user, with a salt of its own unless one was given.
+    pub fn credential(&self) -> ScramCredential {
+        let salt = self.salt.clone().unwrap_or_else(|| salt::random().into_bytes());
+        let keys = self.keys(salt, self.iterations);
+        ScramCredential {
+            user: self.name.as_str().into(),
+            mechanism: self.mechanism.code(),
+            salt: keys.salt,
+            stored_key: keys.stored_key,
+            server_key: keys.server_key,
+            iterations: i32::try_from(self.iterations.get()).unwrap_or(i32::MAX),
+        }
+    }
+
+    /// Whether the cluster knows him by the same password.
+    pub fn has_password_of(&self, known: &ScramCredential) -> bool {
+        let iterations = u32::try_from(known.iterations).ok().and_then(NonZeroU32::new);
+        iterations.is_some_and(|iterations| {
+            self.keys(known.salt.clone(), iterations).stored_key == known.stored_key
+        })
+    }
+
+    fn keys(&self, salt: Vec<u8>, iterations: NonZeroU32) -> ScramKeys {
+        match &self.secret {
+            Secret::Password(password) => {
+                ScramKeys::from_password(self.mechanism, password, salt, iterations)
+            }
+            Secret::Salted(salted) => {
+                ScramKeys::from_salted_password(self.mechanism, salted, salt, iterations.get())
+            }
+        }
+    }
+}
+
+impl Secret {
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Password(password) => password.is_empty(),
+            Self::Salted(salted) => salted.is_empty(),
+        }
+    }
+}
+
+/// Passwords stay out of logs.
+impl fmt::Debug for FirstUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}=[name={}]", self.mechanism.name(), self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_are_read_as_kafkas_tool_reads_them() {
+        let text = " SCRAM-SHA-256=[name=alice,password=a]b=c], \
+                    SCRAM-SHA-512=[password=\"d e\",name=bob,iterations=8192,salt=AAEC]";
+        let users = parse(text).unwrap();
+        assert_eq!(format!("{users:?}"), "[SCRAM-SHA-256=[name=alice], SCRAM-SHA-512=[name=bob]]");
+        assert!(users[0].secret == Secret::Password("a]b=c".to_owned()));
+        let bob = users[1].credential();
+        assert_eq!((bob.mechanism, bob.iterations, &*bob.salt), (2, 8192, &[0, 1, 2][..]));
+        let iterations = NonZeroU32::new(8192).unwrap();
+        let keys = ScramKeys::from_password(ScramMechanism::Sha512, "d e", bob.salt, iterations);
+        assert_eq!((bob.server_key, bob.stored_key), (keys.server_key, keys.stored_key));
+        let (one, other) = (users[0].credential(), users[0].credential());
+        assert_ne!(one.salt, other.salt);
+        assert!(users[0].has_password_of(&one) && users[0].has_password_of(&other));
+        let changed = parse("SCRAM-SHA-256=[name=alice,password=new]").unwrap();
+        assert!(!changed[0].has_password_of(&one));
+        assert!(parse(" ").unwrap().is_empty());
+    }
+
+    #[test]
+    fn what_is_wrong_is_said_without_the_secret() {
+        for (text, part) in [
+            ("alice:hush", "SCRAM-SHA-512=["),
+            ("PLAIN=[name=a,password=hush]", "SCRAM-SHA-512=["),
+            ("SCRAM-SHA-256=name=a,password=hush", "wants a ["),
+            ("SCRAM-SHA-256=[name=a,password=hush", "not closed"),
+            ("SCRAM-SHA-256=[name=a]", "a has no password="),
+            ("SCRAM-SHA-256=[name=a,password=]", "the password of a is empty"),
+            ("SCRAM-SHA-256=[name=a,password=\"\"]", "the password of a is empty"),
+            ("SCRAM-SHA-256=[name=a,saltedpassword=,salt=AAEC]", "the password of a is empty"),
+            ("SCRAM-SHA-256=[password=hush]", "no name="),
+            ("SCRAM-SHA-256=[name=a,password=hu,sh=x]", "cannot hold a comma"),
+            ("SCRAM-SHA-256=[name=a,password=hush,iterations=4095]", "4096 to 16384"),
+            ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "needs its salt"),
+            ("SCRAM-SHA-256=[name=a,password=hush,salt=!]", "salt is no base64"),
+        ] {
+            let said = parse(text).unwrap_err();
+            assert!(said.contains(part), "{text}: {said}");
+            assert!(!said.contains("hush"), "{said}");
+        }
+    }
+}

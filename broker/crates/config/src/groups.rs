@@ -1,0 +1,169 @@
+//! The broker configs of consumer groups (KIP-848), share groups (KIP-932) and streams groups (KIP-1071).
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assignor {
+    Uniform,
+    Range,
+    /// Of share groups.
+    Simple,
+}
+
+impl Assignor {
+    pub const ALL: [Self; 3] = [Self::Uniform, Self::Range, Self::Simple];
+
+    /// As clients and `group.consumer.assignors` call it.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+            Self::Simple => "simple",
+        }
+    }
+}
+
+/// How long groups of a newer protocol keep an assignment at least (KIP-1263), with the bounds for what one of them has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AssignmentInterval {
+    pub ms: i32,
+    pub ms_min: i32,
+    pub ms_max: i32,
+}
+
+impl Default for AssignmentInterval {
+    fn default() -> Self {
+        Self { ms: 0, ms_min: 0, ms_max: 15_000 }
+    }
+}
+
+/// What is configured for groups of the newer consumer protocol: `group.consumer.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerConfig {
+    pub session_timeout_ms: i32,
+    pub session_timeout_ms_min: i32,
+    pub session_timeout_ms_max: i32,
+    pub heartbeat_ms: i32,
+    pub heartbeat_ms_min: i32,
+    pub heartbeat_ms_max: i32,
+    pub assignment: AssignmentInterval,
+    pub max_size: usize,
+    /// Those that members may ask for; the first one is that of groups which ask for none.
+    pub assignors: Vec<Assignor>,
+    pub migration: MigrationPolicy,
+}
+
+impl ConsumerConfig {
+    pub fn default_assignor(&self) -> Assignor {
+        self.assignors.first().copied().unwrap_or(Assignor::Uniform)
+    }
+}
+
+impl Default for ConsumerConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            session_timeout_ms_min: 45_000,
+            session_timeout_ms_max: 60_000,
+            heartbeat_ms: 5_000,
+            heartbeat_ms_min: 5_000,
+            heartbeat_ms_max: 15_000,
+            assignment: AssignmentInterval::default(),
+            max_size: i32::MAX as usize,
+            assignors: vec![Assignor::Uniform, Assignor::Range],
+            migration: MigrationPolicy::Bidirectional,
+        }
+    }
+}
+
+/// `group.consumer.migration.policy`: which way groups may go while they have members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MigrationPolicy {
+    Disabled,
+    Upgrade,
+    Downgrade,
+    Bidirectional,
+}
+
+impl MigrationPolicy {
+    /// By Kafka's names, in any case; what is no name has been refused before.
+    pub fn from_name(name: &str) -> Self {
+        match name.to_ascii_lowercase().as_str() {
+            "disabled" => Self::Disabled,
+            "upgrade" => Self::Upgrade,
+            "downgrade" => Self::Downgrade,
+            _ => Self::Bidirectional,
+        }
+    }
+
+    pub fn upgrades(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Bidirectional)
+    }
+
+    pub fn downgrades(self) -> bool {
+        matches!(self, Self::Downgrade | Self::Bidirectional)
+    }
+}
+
+/// The broker's settings, `group.streams.*`; `Default` is Kafka's.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamsConfig {
+    pub session_timeout_ms: i32,
+    pub session_timeout_ms_min: i32,
+    pub session_timeout_ms_max: i32,
+    pub heartbeat_ms: i32,
+    pub heartbeat_ms_min: i32,
+    pub heartbeat_ms_max: i32,
+    pub assignment: AssignmentInterval,
+    pub max_size: usize,
+    pub standby_replicas: i32,
+    pub standby_replicas_max: i32,
+    pub initial_rebalance_delay_ms: i32,
+    /// The keys of the client tags that every member is expected to send.
+    pub rack_aware_tags: Vec<String>,
+}
+
+impl Default for StreamsConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            session_timeout_ms_min: 45_000,
+            session_timeout_ms_max: 60_000,
+            heartbeat_ms: 5_000,
+            heartbeat_ms_min: 5_000,
+            heartbeat_ms_max: 15_000,
+            assignment: AssignmentInterval::default(),
+            max_size: i32::MAX as usize,
+            standby_replicas: 0,
+            standby_replicas_max: 2,
+            initial_rebalance_delay_ms: 3_000,
+            rack_aware_tags: Vec::new(),
+        }
+    }
+}
+
+/// What is configured for members of share groups: `group.share.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareMembersConfig {
+    pub session_timeout_ms: i32,
+    pub session_timeout_ms_min: i32,
+    pub session_timeout_ms_max: i32,
+    pub heartbeat_ms: i32,
+    pub heartbeat_ms_min: i32,
+    pub heartbeat_ms_max: i32,
+    pub assignment: AssignmentInterval,
+    pub max_size: usize,
+}
+
+impl Default for ShareMembersConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            session_timeout_ms_min: 45_000,
+            session_timeout_ms_max: 60_000,
+            heartbeat_ms: 5_000,
+            heartbeat_ms_min: 5_000,
+            heartbeat_ms_max: 15_000,
+            assignment: AssignmentInterval::default(),
+            max_size: 200,
+        }
+    }
+}

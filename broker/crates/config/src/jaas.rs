@@ -1,0 +1,224 @@
+//! JAAS settings, in which Kafka keeps the names and passwords of SASL: `sasl.jaas.config`, and the sections of a
+//! file that `java.security.auth.login.config` names.
+//!
+//! They are read as Kafka 4.4 reads them, and refused where it refuses them. Of the login modules only the names
+//! and the options count here.
+
+mod tokens;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use broker_common::sasl_mechanism::SaslMechanism;
+
+use self::tokens::{Token, Tokens};
+
+/// What one property, or one section of a file, says.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct LoginModules(Vec<LoginModule>);
+
+#[derive(Clone, PartialEq, Eq)]
+struct LoginModule {
+    class: String,
+    options: BTreeMap<String, String>,
+}
+
+const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+
+/// Whoever can set these to run has the broker run what he wants (CVE-2025-27819). Here they are nothing, and
+/// refused as in Kafka.
+const FORBIDDEN: [&str; 2] = [
+    "com.sun.security.auth.module.JndiLoginModule",
+    "com.sun.security.auth.module.LdapLoginModule",
+];
+
+/// Why JAAS settings cannot be read. What is shown of it is never part of a value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JaasError {
+    #[error("there is no login module")]
+    NoModule,
+    #[error("there are {0} login modules, and may be one")]
+    SeveralModules(usize),
+    #[error("the login module has no name")]
+    NoName,
+    #[error("{0} is not allowed")]
+    Forbidden(&'static str),
+    #[error("behind the login module has to stand required")]
+    NoFlag,
+    #[error("behind the login module has to stand required")]
+    FlagIsNoText,
+    #[error("behind the login module has to stand required, requisite, sufficient or optional")]
+    UnknownFlag(String),
+    #[error(
+        "an option has no value, or needs quotes around it: only letters, digits and - _ $ . may do \
+         without, and the first must be a letter"
+    )]
+    NoValue(String),
+    #[error("the semicolon at the end is missing")]
+    NoSemicolon,
+    /// Of a file.
+    #[error("the sections have to look like KafkaServer {{ ... }};")]
+    NoSection,
+    #[error("there are two sections {0}")]
+    SectionTwice(String),
+}
+
+impl LoginModules {
+    /// Reads `CLASS FLAG NAME=VALUE ...;`, as it stands in a property.
+    ///
+    /// # Errors
+    /// Where Kafka refuses it too.
+    pub fn parse(text: &str) -> Result<Self, JaasError> {
+        let mut tokens = Tokens::of_property(text);
+        let mut modules = Vec::new();
+        loop {
+            match tokens.next() {
+                Token::End => break,
+                first => modules.push(module(first, &mut tokens)?),
+            }
+        }
+        match modules.len() {
+            0 => Err(JaasError::NoModule),
+            1 => Ok(Self(modules)),
+            count => Err(JaasError::SeveralModules(count)),
+        }
+    }
+
+    /// Reads a whole file: sections by name.
+    ///
+    /// # Errors
+    /// The first place that is no section.
+    pub fn parse_file(text: &str) -> Result<BTreeMap<String, Self>, JaasError> {
+        let mut tokens = Tokens::of_file(text);
+        let mut sections = BTreeMap::new();
+        loop {
+            let name = match tokens.next() {
+                Token::End => return Ok(sections),
+                name => text_of(name).ok_or(JaasError::NoSection)?,
+            };
+            expect('{', &mut tokens)?;
+            let mut modules = Vec::new();
+            loop {
+                match tokens.next() {
+                    Token::Sign('}') => break,
+                    Token::End => return Err(JaasError::NoSection),
+                    first => modules.push(module(first, &mut tokens)?),
+                }
+            }
+            expect(';', &mut tokens)?;
+            if sections.insert(name.clone(), Self(modules)).is_some() {
+                return Err(JaasError::SectionTwice(name));
+            }
+        }
+    }
+
+    /// The password of a user whom PLAIN lets in.
+    pub fn plain_password(&self, user: &str) -> Option<&str> {
+        let mut modules = self.0.iter().filter(|module| module.class == PLAIN_MODULE);
+        let option = format!("user_{user}");
+        modules.find_map(|module| module.options.get(&option)).map(String::as_str)
+    }
+
+    /// Those whom PLAIN lets in.
+    pub fn plain_users(&self) -> impl Iterator<Item = &str> {
+        let modules = self.0.iter().filter(|module| module.class == PLAIN_MODULE);
+        modules.flat_map(|module| module.options.keys()).filter_map(|key| key.strip_prefix("user_"))
+    }
+
+    /// The names of all options.
+    pub fn option_names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().flat_map(|module| module.options.keys()).map(String::as_str)
+    }
+
+    /// Returns whether the value of an option contains `${...}`.
+    pub(super) fn has_placeholder(&self) -> bool {
+        let mut values = self.0.iter().flat_map(|module| module.options.values());
+        values.any(|value| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')))
+    }
+
+    /// An option of the first module that has it.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.0.iter().find_map(|module| module.options.get(name)).map(String::as_str)
+    }
+
+    /// Those modules whose class ends with this name: a file has them for several mechanisms.
+    pub fn only(&self, class: &str) -> Self {
+        let is_wanted = |module: &&LoginModule| module.class.rsplit('.').next() == Some(class);
+        Self(self.0.iter().filter(is_wanted).cloned().collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+fn expect(sign: char, tokens: &mut Tokens<'_>) -> Result<(), JaasError> {
+    if tokens.next() == Token::Sign(sign) { Ok(()) } else { Err(JaasError::NoSection) }
+}
+
+const FLAGS: [&str; 4] = ["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"];
+
+/// One module, of which `first` has been read, with the semicolon behind it.
+fn module(first: Token, tokens: &mut Tokens<'_>) -> Result<LoginModule, JaasError> {
+    let class = text_of(first).unwrap_or_default();
+    let flag = match tokens.next() {
+        Token::End => return Err(JaasError::NoFlag),
+        flag => text_of(flag).ok_or(JaasError::FlagIsNoText)?,
+    };
+    if !FLAGS.contains(&flag.to_uppercase().as_str()) {
+        return Err(JaasError::UnknownFlag(flag));
+    }
+    let mut options = BTreeMap::new();
+    loop {
+        let key = match tokens.next() {
+            Token::End => return Err(JaasError::NoSemicolon),
+            Token::Sign(';') => break,
+            key => text_of(key),
+        };
+        let value = match tokens.next() {
+            Token::Sign('=') => text_of(tokens.next()),
+            _ => None,
+        };
+        let Some(value) = value else {
+            return Err(JaasError::NoValue(key.unwrap_or_else(|| "null".to_owned())));
+        };
+        options.insert(key.unwrap_or_default(), value);
+    }
+    if class.is_empty() {
+        return Err(JaasError::NoName);
+    }
+    match FORBIDDEN.into_iter().find(|forbidden| *forbidden == class.trim()) {
+        Some(forbidden) => Err(JaasError::Forbidden(forbidden)),
+        None => Ok(LoginModule { class, options }),
+    }
+}
+
+fn text_of(token: Token) -> Option<String> {
+    match token {
+        Token::Text(text) => Some(text),
+        Token::End | Token::Number | Token::Sign(_) => None,
+    }
+}
+
+/// Passwords stay out of logs.
+impl fmt::Debug for LoginModules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.iter().map(|module| &module.class)).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;
+
+/// The file that `java.security.auth.login.config` names.
+#[derive(Debug, Clone, Default)]
+pub(super) struct JaasFile(pub(super) BTreeMap<String, LoginModules>);
+
+impl JaasFile {
+    /// What it says for a listener: its own section, or that of all.
+    pub(super) fn section(&self, listener: &str, mechanism: SaslMechanism) -> Option<LoginModules> {
+        let own = format!("{}.KafkaServer", listener.to_lowercase());
+        let section = self.0.get(&own).or_else(|| self.0.get("KafkaServer"))?;
+        Some(section.only(mechanism.module()))
+    }
+}

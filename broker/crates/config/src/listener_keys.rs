@@ -1,0 +1,97 @@
+//! The settings that count on one listener: `listener.name.LISTENER.MECHANISM.KEY` before
+//! `listener.name.LISTENER.KEY` before `KEY`. Whoever is refused hears the name under which the setting was given.
+
+use std::fmt::Display;
+
+use broker_common::sasl_mechanism::SaslMechanism;
+
+use super::error::ConfigError;
+use super::secret::Secret;
+use super::settings::{Layers, Setting};
+use super::table::{self, Scope};
+use super::value::{self, Value};
+
+#[derive(Clone, Copy)]
+pub(super) struct ListenerKeys<'a> {
+    pub(super) layers: &'a Layers,
+    pub(super) listener: &'a str,
+    /// `None`: settings of single mechanisms do not count.
+    pub(super) mechanism: Option<SaslMechanism>,
+}
+
+impl<'a> ListenerKeys<'a> {
+    /// Under what name a key counts here before any other.
+    pub(super) fn own_name(&self, key: &str) -> String {
+        let listener = self.listener.to_lowercase();
+        match self.mechanism {
+            Some(mechanism) => {
+                format!("listener.name.{listener}.{}.{key}", mechanism.name().to_lowercase())
+            }
+            None => format!("listener.name.{listener}.{key}"),
+        }
+    }
+
+    /// The setting that counts, and its name.
+    pub(super) fn given(&self, key: &str) -> Option<(String, &'a Setting)> {
+        let own = self.own_name(key);
+        match self.layers.given(&own) {
+            Some(setting) => Some((own, setting)),
+            None => self.layers.given_for(self.listener, key),
+        }
+    }
+
+    /// The name under which a key was given.
+    pub(super) fn name_of(&self, key: &str) -> String {
+        self.given(key).map_or(key.to_owned(), |(name, _)| name)
+    }
+
+    pub(super) fn refused(&self, key: &str, why: impl Display) -> ConfigError {
+        let setting = self.given(key).map(|(_, setting)| setting);
+        ConfigError::refused(&self.name_of(key), setting, why)
+    }
+
+    /// What was given, or the default.
+    pub(super) fn value(&self, key: &str) -> Result<Option<Value>, ConfigError> {
+        let Some(row) = table::find(Scope::Broker, key) else { return Ok(None) };
+        let (name, setting) = self.given(key).unzip();
+        let name = name.as_deref().unwrap_or(key);
+        let text = setting.map(|setting| &*setting.value).or(row.default);
+        let parsed = text.map(|text| value::parse(row, name, text)).transpose();
+        parsed.map_err(|invalid| ConfigError::value(name, setting, invalid))
+    }
+
+    /// A text that is not empty.
+    pub(super) fn text(&self, key: &str) -> Result<Option<String>, ConfigError> {
+        match self.value(key)? {
+            Some(Value::Text(text)) if !text.is_empty() => Ok(Some(text)),
+            _ => Ok(None),
+        }
+    }
+
+    /// A secret that is not empty.
+    pub(super) fn secret(&self, key: &str) -> Result<Option<Secret>, ConfigError> {
+        match self.value(key)? {
+            Some(Value::Secret(text)) if !text.is_empty() => Ok(Some(Secret::new(text))),
+            _ => Ok(None),
+        }
+    }
+
+    pub(super) fn list(&self, key: &str) -> Result<Vec<String>, ConfigError> {
+        match self.value(key)? {
+            Some(Value::List(list)) => Ok(list),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    pub(super) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
+        Ok(self.value(key)? == Some(Value::Boolean(true)))
+    }
+
+    /// A number; none and what is below it is 0.
+    pub(super) fn number(&self, key: &str) -> Result<u64, ConfigError> {
+        match self.value(key)? {
+            Some(Value::Number(number)) => Ok(u64::try_from(number).unwrap_or(0)),
+            _ => Ok(0),
+        }
+    }
+}

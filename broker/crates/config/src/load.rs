@@ -1,0 +1,249 @@
+//! Putting the settings together: command line over environment over file over built-in ones.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_common::java_text;
+use broker_common::logging::LogFormat;
+
+use super::env::{self, Environment};
+use super::error::ConfigError;
+use super::properties;
+use super::providers;
+use super::secrets;
+use super::settings::{Origin, Setting, Settings};
+
+/// Where the configuration comes from.
+#[derive(Debug, Clone, Default)]
+pub struct Sources {
+    /// `server.properties`.
+    pub file: Option<PathBuf>,
+    /// `--override key=value`, in order.
+    pub overrides: Vec<String>,
+    /// The environment, where it is to be read (`barnabas server` does, plain `barnabas` does not).
+    pub environment: Vec<(String, String)>,
+}
+
+/// The merged settings, and what to tell the user once logging is up.
+#[derive(Debug, Default)]
+pub(super) struct Merged {
+    pub settings: Settings,
+    pub cluster_id: Option<String>,
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// Values for one node that nobody configured. A file may still override each of them.
+const NODE: &[(&str, &str)] = &[("process.roles", "broker,controller"), ("node.id", "1")];
+
+/// What Kafka's image puts in its built-in file: without a file of their own, users want one node
+/// that works, on this machine.
+const ZERO_CONFIG: &[(&str, &str)] =
+    &[("listeners", "PLAINTEXT://localhost:9092"), ("log.dirs", "./barnabas-data")];
+
+/// The rest of that file. It applies only if none of the [`CLUSTER_KEYS`] is set.
+const SINGLE_NODE: &[(&str, &str)] = &[
+    ("offsets.topic.replication.factor", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+];
+
+/// Heartbeat timing for a node of a cluster. With Kafka's 2 s and 9 s, a controller failover followed by a full session
+/// would stall clients for more than 10 s. The two values depend on each other, so setting either disables both.
+const HEARTBEATS: &[(&str, &str)] =
+    &[("broker.heartbeat.interval.ms", "1000"), ("broker.session.timeout.ms", "6000")];
+
+/// A node that sets none of these keys can neither join a cluster nor be joined by other nodes.
+const CLUSTER_KEYS: [&str; 3] = [
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+];
+
+/// What holds in the image instead: it can be reached through a published port, and its data is in
+/// the volume.
+const IMAGE: &[(&str, &str)] = &[
+    ("advertised.listeners", "PLAINTEXT://localhost:9092"),
+    ("listeners", "PLAINTEXT://:9092"),
+    ("log.dirs", "/var/lib/barnabas/data"),
+];
+
+/// Where the images of Apache and Confluent, and Bitnami's, have their volume, and the data in it. A file
+/// that was written for one of them does not say `log.dirs`, and wants its data in the volume.
+const VOLUMES: &[(&str, &str)] =
+    &[("/var/lib/kafka/data", "/var/lib/kafka/data"), ("/bitnami/kafka", "/bitnami/kafka/data")];
+
+/// `log.dirs` in the image, if a volume is mounted where another image has its own.
+fn log_dirs_of_another_image(is_mounted: impl Fn(&Path) -> bool) -> Option<&'static str> {
+    let volume = VOLUMES.iter().find(|(volume, _)| is_mounted(Path::new(volume)));
+    volume.map(|(_, log_dirs)| *log_dirs)
+}
+
+/// Whether another file system begins at this directory.
+fn is_mounted(directory: &Path) -> bool {
+    let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
+    let parent = directory.parent().and_then(device);
+    device(directory).is_some_and(|device| parent.is_some_and(|parent| parent != device))
+}
+
+impl Sources {
+    pub(super) fn merge(&self) -> Result<Merged, ConfigError> {
+        let (merged, refused) = self.gather();
+        refused.map(|()| merged)
+    }
+
+    /// The form of log lines that is asked for, also where something else is refused.
+    pub fn log_format(&self) -> LogFormat {
+        let (merged, _) = self.gather();
+        match merged.settings.get("barnabas.log.format") {
+            Some(setting) if setting.value == "json" => LogFormat::Json,
+            _ => LogFormat::Text,
+        }
+    }
+
+    /// Everything that can be read, and the first thing that cannot.
+    fn gather(&self) -> (Merged, Result<(), ConfigError>) {
+        let mut merged = Merged::default();
+        let Environment { settings, cluster_id, notes, mounted } =
+            env::read(self.environment.clone());
+        let in_image = mounted.is_some();
+        let file = self.file.clone().or(mounted.filter(|path| path.exists()));
+        let mut refused = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
+        merged.settings.extend(settings);
+        merged.cluster_id = cluster_id;
+        merged.notes.extend(notes);
+        for given in &self.overrides {
+            refused = refused.and(merged.add_override(given));
+        }
+        merged.add_built_in(NODE);
+        merged.add_heartbeat_timing();
+        if file.is_none() {
+            if in_image {
+                let log_dirs = log_dirs_of_another_image(is_mounted);
+                merged.add_built_in(log_dirs.map(|dirs| ("log.dirs", dirs)).as_slice());
+                merged.add_built_in(IMAGE);
+            }
+            merged.add_built_in(ZERO_CONFIG);
+            if !CLUSTER_KEYS.iter().any(|key| merged.settings.contains_key(*key)) {
+                merged.add_built_in(SINGLE_NODE);
+            }
+        }
+        refused = refused
+            .and_then(|()| secrets::resolve(&mut merged.settings, Path::new(secrets::DIRECTORY)))
+            .and_then(|()| providers::resolve(&mut merged.settings, &self.environment));
+        (merged, refused)
+    }
+}
+
+/// The text of a properties file, which is ISO-8859-1 for Kafka, whatever the editor thought: no byte
+/// is wrong in it. The mark that some editors put before UTF-8 is no part of the first key.
+fn read(path: &Path) -> Result<String, ConfigError> {
+    let bytes = std::fs::read(path)
+        .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        return Err(ConfigError::Utf16 { path: path.to_owned() });
+    }
+    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
+    Ok(text.iter().copied().map(char::from).collect())
+}
+
+/// Whether a value from an ISO-8859-1 text was meant as UTF-8.
+fn meant_as_utf8(value: &str) -> bool {
+    let bytes: Result<Vec<u8>, _> = value.chars().map(u8::try_from).collect();
+    !value.is_ascii() && bytes.is_ok_and(|bytes| std::str::from_utf8(&bytes).is_ok())
+}
+
+impl Merged {
+    fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+        let name: Arc<str> = path.display().to_string().into();
+        let properties = properties::parse(&read(path)?)
+            .map_err(|source| ConfigError::Syntax { path: path.to_owned(), source })?;
+        for property in properties {
+            if meant_as_utf8(&property.value) {
+                let (key, line) = (&property.key, property.line);
+                self.warnings.push(format!(
+                    "{name}:{line}: the value of {key} is read as ISO-8859-1, as Kafka reads it, and \
+                     looks like UTF-8; write what is not ASCII as \\uXXXX"
+                ));
+            }
+            let origin = Origin::File { path: name.clone(), line: property.line };
+            let setting =
+                Setting { value: java_text::trim_end(&property.value).to_owned(), origin };
+            let earlier = self.settings.insert(property.key.clone(), setting);
+            if let Some(Setting { origin: Origin::File { line, .. }, .. }) = earlier {
+                let (key, last) = (property.key, property.line);
+                self.warnings
+                    .push(format!("{name}:{last}: {key} is also in line {line}; this one counts"));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_override(&mut self, given: &str) -> Result<(), ConfigError> {
+        let (key, value) = given
+            .split_once('=')
+            .filter(|(key, _)| !key.trim().is_empty())
+            .ok_or_else(|| ConfigError::Override { given: given.to_owned() })?;
+        let setting =
+            Setting { value: java_text::trim(value).to_owned(), origin: Origin::Override };
+        self.settings.insert(key.trim().to_owned(), setting);
+        Ok(())
+    }
+
+    /// Adds [`HEARTBEATS`] unless the node runs alone or configures its own timing.
+    fn add_heartbeat_timing(&mut self) {
+        let value = |key: &str| self.settings.get(key).map_or("", |setting| setting.value.as_str());
+        let quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+        let is_combined =
+            ["broker", "controller"].map(|role| value("process.roles").contains(role));
+        let is_alone =
+            is_combined == [true; 2] && !quorum.iter().any(|key| value(key).contains(','));
+        if !is_alone && !HEARTBEATS.iter().any(|(key, _)| self.settings.contains_key(*key)) {
+            self.add_built_in(HEARTBEATS);
+        }
+    }
+
+    /// Adds what nobody has set.
+    fn add_built_in(&mut self, built_in: &[(&str, &str)]) {
+        for (key, value) in built_in {
+            let also_sets_it = match *key {
+                "node.id" => "broker.id",
+                "log.dirs" => "log.dir",
+                // Who says where to listen gets what Kafka advertises for that.
+                "advertised.listeners" => "listeners",
+                key => key,
+            };
+            if !self.settings.contains_key(also_sets_it) && !self.settings.contains_key(*key) {
+                let setting = Setting { value: (*value).to_owned(), origin: Origin::BuiltIn };
+                self.settings.insert((*key).to_owned(), setting);
+            }
+        }
+    }
+}
+
+/// The two names of the node's id stand for each other, also where they are shown.
+pub(super) fn mirror_node_id(settings: &mut Settings) {
+    for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
+        if let Some(setting) = settings.get(other).cloned() {
+            settings.entry(name.to_owned()).or_insert(setting);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_kept_in_the_volume_that_is_mounted() {
+        let found = |mounted: &str| log_dirs_of_another_image(|path| path == Path::new(mounted));
+        assert_eq!(found("/var/lib/kafka/data"), Some("/var/lib/kafka/data"));
+        assert_eq!(found("/bitnami/kafka"), Some("/bitnami/kafka/data"));
+        assert_eq!(found("/var/lib/barnabas"), None);
+        assert!(is_mounted(Path::new("/proc")));
+        assert!(!is_mounted(Path::new("/proc/self")));
+    }
+}

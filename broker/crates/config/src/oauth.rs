@@ -1,0 +1,249 @@
+//! How one listener checks the tokens of OAUTHBEARER: the `sasl.oauthbearer.*` keys, those of the listener and
+//! its mechanism first. The rules for what must be given are those of Kafka 4.4.
+//!
+//! Kafka takes tokens that nobody has signed unless a class says otherwise. Here that has to be asked for.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use broker_common::java_text;
+use broker_common::sasl_mechanism::SaslMechanism;
+
+use super::error::ConfigError;
+use super::jaas::LoginModules;
+use super::listener_keys::ListenerKeys;
+use super::secret::Secret;
+use super::settings::Layers;
+use super::tls::{StoreConfig, StorePlace};
+
+/// How tokens are checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OauthConfig {
+    /// By the keys of an identity provider.
+    Signed { rules: ClaimRules, keys: KeySource, pace: Pace },
+    /// Not at all.
+    Unsecured(UnsecuredRules),
+}
+
+/// What this broker expects of tokens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimRules {
+    /// A token must be for one of these; empty: for anybody.
+    pub expected_audience: Vec<String>,
+    /// `None`: from anybody whose key is known.
+    pub expected_issuer: Option<String>,
+    pub clock_skew_seconds: i64,
+    pub scope_claim_name: String,
+    pub sub_claim_name: String,
+}
+
+/// Where a provider's keys are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    File(PathBuf),
+    Url {
+        url: String,
+        /// Whom to believe that he is the provider; `None`: whom this machine believes.
+        truststore: Option<StoreConfig>,
+    },
+}
+
+/// How often they are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pace {
+    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
+    pub refresh: Duration,
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`
+    pub backoff: Duration,
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`
+    pub backoff_max: Duration,
+}
+
+const CLASS: &str = "sasl.server.callback.handler.class";
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
+
+/// The last part of the names under which Kafka has had its validators.
+const SIGNED_CLASS: &str = "OAuthBearerValidatorCallbackHandler";
+const UNSECURED_CLASS: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
+
+impl OauthConfig {
+    /// `jaas` are the options of the listener's login module.
+    ///
+    /// # Errors
+    /// What is missing or wrong.
+    pub(super) fn of(
+        layers: &Layers,
+        listener: &str,
+        jaas: &LoginModules,
+    ) -> Result<Self, ConfigError> {
+        let keys = ListenerKeys { layers, listener, mechanism: Some(SaslMechanism::OauthBearer) };
+        let class = keys.text(CLASS)?;
+        let unsecured = match class.as_deref().and_then(|class| class.rsplit('.').next()) {
+            Some(SIGNED_CLASS) => false,
+            Some(UNSECURED_CLASS) => true,
+            Some(_) => {
+                let why = "no classes are loaded here; org.apache.kafka.common.security.oauthbearer.\
+                           OAuthBearerValidatorCallbackHandler is built in";
+                return Err(keys.refused(CLASS, why));
+            }
+            None => keys.text(URL)?.is_none() && jaas.option_names().any(UnsecuredRules::is_option),
+        };
+        if unsecured {
+            let rules = UnsecuredRules::new(|name| jaas.option(name));
+            return rules.map(Self::Unsecured).map_err(|why| keys.refused("sasl.jaas.config", why));
+        }
+        let Some(url) = keys.text(URL)? else {
+            let why = "OAUTHBEARER needs the keys of the identity provider, as https:// or file:// URL; \
+                       for development an option unsecuredLoginStringClaim_sub in sasl.jaas.config \
+                       lets unsigned tokens in";
+            return Err(keys.refused(URL, why));
+        };
+        let source = if let Some(path) = url.strip_prefix("file:") {
+            // Java knows `file:/keys.json` too.
+            KeySource::File(path.strip_prefix("//").unwrap_or(path).into())
+        } else if url.starts_with("https://") || url.starts_with("http://") {
+            KeySource::Url { url, truststore: truststore(jaas) }
+        } else {
+            return Err(keys.refused(URL, "it is no https://, http:// or file:// URL"));
+        };
+        let milliseconds = |key| keys.number(key).map(Duration::from_millis);
+        Ok(Self::Signed {
+            rules: keys.rules()?,
+            keys: source,
+            pace: Pace {
+                refresh: milliseconds("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
+                backoff: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
+                backoff_max: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
+            },
+        })
+    }
+
+    /// What the operator should know of a listener that takes more than it might.
+    pub fn warnings(&self, listener: &str) -> Vec<String> {
+        match self {
+            Self::Unsecured(_) => vec![format!(
+                "Listener {listener} takes OAUTHBEARER tokens that nobody has signed: whoever reaches it is \
+                 whom he likes. This is for development"
+            )],
+            Self::Signed { rules, .. } => {
+                let any = |key, claim| {
+                    format!(
+                        "Listener {listener} takes tokens whatever their {claim} says ({key}=true)"
+                    )
+                };
+                let audience = rules.expected_audience.is_empty().then(|| any(ANY_AUDIENCE, "aud"));
+                let issuer = rules.expected_issuer.is_none().then(|| any(ANY_ISSUER, "iss"));
+                audience.into_iter().chain(issuer).collect()
+            }
+        }
+    }
+}
+
+impl ListenerKeys<'_> {
+    fn rules(&self) -> Result<ClaimRules, ConfigError> {
+        let expected_audience = self.list(AUDIENCE)?;
+        let expected_issuer = self.text(ISSUER)?;
+        if expected_audience.is_empty() && !self.flag(ANY_AUDIENCE)? {
+            return Err(self.refused(
+                AUDIENCE,
+                not_verified(
+                    AUDIENCE,
+                    "audience (\"aud\")",
+                    "the audience(s) that identify this cluster",
+                    ANY_AUDIENCE,
+                    "audience",
+                ),
+            ));
+        }
+        if expected_issuer.is_none() && !self.flag(ANY_ISSUER)? {
+            return Err(self.refused(
+                ISSUER,
+                not_verified(
+                    ISSUER,
+                    "issuer (\"iss\")",
+                    "the issuer URL of the OAuth/OIDC provider that signs the tokens",
+                    ANY_ISSUER,
+                    "issuer",
+                ),
+            ));
+        }
+        let claim = |key| self.text(key).map(Option::unwrap_or_default);
+        let skew = self.number("sasl.oauthbearer.clock.skew.seconds")?;
+        Ok(ClaimRules {
+            expected_audience,
+            expected_issuer,
+            clock_skew_seconds: i64::try_from(skew).unwrap_or(i64::MAX),
+            scope_claim_name: claim("sasl.oauthbearer.scope.claim.name")?,
+            sub_claim_name: claim("sasl.oauthbearer.sub.claim.name")?,
+        })
+    }
+}
+
+/// Whom to believe that he is the provider: the `ssl.truststore.*` options of the login module.
+pub fn truststore(jaas: &LoginModules) -> Option<StoreConfig> {
+    const TEXT: &str = "ssl.truststore.certificates";
+    let text = jaas
+        .option(TEXT)
+        .map(|pem| StorePlace::Text { key: TEXT.to_owned(), pem: Secret::new(pem) });
+    let file = || Some(StorePlace::File(jaas.option("ssl.truststore.location")?.into()));
+    let password = jaas.option("ssl.truststore.password").map(Secret::new);
+    Some(StoreConfig { place: text.or_else(file)?, password, key_password: None })
+}
+
+/// Kafka's sentence.
+fn not_verified(key: &str, claim: &str, what: &str, any: &str, noun: &str) -> String {
+    format!(
+        "The OAuth validator for the broker requires \"{key}\" to be configured so that the token's {claim} \
+         claim can be verified, but it was not set. Set \"{key}\" to {what}, or set \"{any}\" to true to accept \
+         tokens regardless of their {noun}."
+    )
+}
+
+#[cfg(test)]
+mod tests;
+
+/// How these options begin, for whoever logs in and whoever lets in.
+const PREFIX: &str = "unsecured";
+
+/// What the options of the login module say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnsecuredRules {
+    pub principal_claim_name: String,
+    pub scope_claim_name: String,
+    pub required_scope: Vec<String>,
+    pub clock_skew_ms: i64,
+}
+
+impl UnsecuredRules {
+    /// Whether an option of this name says that unsecured tokens are wanted.
+    pub fn is_option(name: &str) -> bool {
+        name.starts_with(PREFIX)
+    }
+
+    /// # Errors
+    /// What is wrong with an option.
+    pub fn new<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
+        const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
+        let given = |name| option(name).map(java_text::trim).filter(|value| !value.is_empty());
+        let clock_skew_ms = match given(SKEW).map(str::parse::<i32>) {
+            None => 0,
+            Some(Ok(skew)) if skew >= 0 => skew.into(),
+            Some(_) => return Err(format!("{SKEW} is a number of milliseconds")),
+        };
+        let required = given("unsecuredValidatorRequiredScope").unwrap_or_default();
+        Ok(Self {
+            principal_claim_name: given("unsecuredValidatorPrincipalClaimName")
+                .unwrap_or("sub")
+                .to_owned(),
+            scope_claim_name: given("unsecuredValidatorScopeClaimName")
+                .unwrap_or("scope")
+                .to_owned(),
+            required_scope: required.split_ascii_whitespace().map(str::to_owned).collect(),
+            clock_skew_ms,
+        })
+    }
+}

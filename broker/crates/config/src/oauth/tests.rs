@@ -1,0 +1,100 @@
+//! The settings of OAUTHBEARER as operators write them, and as they get them wrong.
+
+use super::*;
+use crate::{BrokerConfig, Sources};
+
+const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+
+fn load(more: &[&str]) -> Result<(OauthConfig, Vec<String>), String> {
+    let all = [
+        "listeners=A://localhost:9092,B://localhost:9093",
+        "listener.security.protocol.map=A:SASL_PLAINTEXT,B:PLAINTEXT",
+        "inter.broker.listener.name=B",
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+    ];
+    let overrides = all.iter().chain(more).map(|given| (*given).to_owned()).collect();
+    let sources = Sources { overrides, ..Sources::default() };
+    let loaded = BrokerConfig::load(&sources).map_err(|why| why.to_string())?;
+    let config = loaded.config.sasl.oauth().next().cloned();
+    Ok((config.ok_or("there is none")?, loaded.warnings))
+}
+
+#[test]
+fn the_keys_of_a_listener_say_how_tokens_are_checked() {
+    let jaas = format!(
+        "listener.name.a.oauthbearer.sasl.jaas.config={MODULE} ssl.truststore.location=\"/ca.pem\";"
+    );
+    let (config, warnings) = load(&[
+        "sasl.oauthbearer.jwks.endpoint.url=https://idp/keys",
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms=7",
+        "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms=8",
+        "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=9",
+        "sasl.oauthbearer.expected.audience=kafka,other",
+        "sasl.oauthbearer.expected.issuer=https://elsewhere",
+        "listener.name.a.oauthbearer.sasl.oauthbearer.expected.issuer=https://idp",
+        "sasl.oauthbearer.clock.skew.seconds=5",
+        "sasl.oauthbearer.scope.claim.name=scp",
+        "listener.name.a.sasl.oauthbearer.sub.claim.name=email",
+        &jaas,
+    ])
+    .unwrap();
+    let truststore = StoreConfig {
+        place: StorePlace::File("/ca.pem".into()),
+        password: None,
+        key_password: None,
+    };
+    let expected = OauthConfig::Signed {
+        rules: ClaimRules {
+            expected_audience: vec!["kafka".to_owned(), "other".to_owned()],
+            expected_issuer: Some("https://idp".to_owned()),
+            clock_skew_seconds: 5,
+            scope_claim_name: "scp".to_owned(),
+            sub_claim_name: "email".to_owned(),
+        },
+        keys: KeySource::Url { url: "https://idp/keys".to_owned(), truststore: Some(truststore) },
+        pace: Pace {
+            refresh: Duration::from_millis(7),
+            backoff: Duration::from_millis(8),
+            backoff_max: Duration::from_millis(9),
+        },
+    };
+    assert_eq!(config, expected);
+    assert!(!warnings.iter().any(|warning| warning.contains("oauthbearer")), "{warnings:?}");
+}
+
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url=file:///keys.json";
+const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience=true";
+const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer=true";
+
+#[test]
+fn what_is_not_verified_is_asked_for_and_warned_of() {
+    let said = load(&[URL, ANY_ISSUER]).unwrap_err();
+    assert!(said.contains("requires \"sasl.oauthbearer.expected.audience\""), "{said}");
+    let said = load(&[URL, ANY_AUDIENCE]).unwrap_err();
+    assert!(said.contains("requires \"sasl.oauthbearer.expected.issuer\""), "{said}");
+    let (config, warnings) = load(&[URL, ANY_AUDIENCE, ANY_ISSUER]).unwrap();
+    assert!(matches!(config, OauthConfig::Signed { keys: KeySource::File(_), .. }));
+    let said = warnings.join("\n");
+    assert!(said.contains("whatever their aud says") && said.contains("whatever their iss says"));
+}
+
+/// Kafka takes unsigned tokens where nothing is said.
+#[test]
+fn unsigned_tokens_are_taken_only_where_that_is_asked_for() {
+    let jaas =
+        |option: &str| format!("listener.name.a.oauthbearer.sasl.jaas.config={MODULE} {option};");
+    for given in [&[][..], &[&*jaas("")]] {
+        let said = load(given).unwrap_err();
+        assert!(said.contains("needs the keys of the identity provider"), "{said}");
+    }
+    let class = "listener.name.a.oauthbearer.sasl.server.callback.handler.class=org.apache.kafka.common.\
+                 security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+    for given in [&*jaas("unsecuredLoginStringClaim_sub=\"admin\""), class] {
+        let (config, warnings) = load(&[given]).unwrap();
+        assert!(matches!(config, OauthConfig::Unsecured(_)), "{config:?}");
+        let said = warnings.join("\n");
+        assert!(said.contains("tokens that nobody has signed"), "{said}");
+    }
+    let said = load(&["sasl.server.callback.handler.class=com.example.Mine"]).unwrap_err();
+    assert!(said.contains("no classes are loaded here"), "{said}");
+}

@@ -1,0 +1,129 @@
+//! The metadata quorum as the configuration lists it: who votes, and where they are.
+
+use std::net::IpAddr;
+
+use broker_common::address::Address;
+
+use super::ProcessRoles;
+use super::error::ConfigError;
+use super::listeners::Listeners;
+use super::settings::Layers;
+use super::value::split_list;
+
+pub(super) const VOTERS: &str = "controller.quorum.voters";
+const SERVERS: &str = "controller.quorum.bootstrap.servers";
+
+/// What this node is.
+///
+/// # Errors
+/// `process.roles` names nothing.
+pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
+    const KEY: &str = "process.roles";
+    let given = layers.given(KEY);
+    let roles = given.map_or(Vec::new(), |given| split_list(&given.value));
+    let is = |role: &str| roles.iter().any(|given| given == role);
+    match (is("broker"), is("controller")) {
+        (true, true) => Ok(ProcessRoles::Both),
+        (true, false) => Ok(ProcessRoles::Broker),
+        (false, true) => Ok(ProcessRoles::Controller),
+        (false, false) => Err(ConfigError::refused(KEY, given, "name broker, controller, or both")),
+    }
+}
+
+/// The controllers that are listed. None: this node is the only one that it lists.
+///
+/// # Errors
+/// A list that cannot be read, or that does not go with the node's roles.
+pub(super) fn listed(
+    layers: &Layers,
+    node_id: i32,
+    roles: ProcessRoles,
+) -> Result<Vec<ListedNode>, ConfigError> {
+    let values = |key: &str| layers.given(key).map_or(Vec::new(), |s| split_list(&s.value));
+    let refuse = |key: &str, why: &str| ConfigError::refused(key, layers.given(key), why);
+    let mut voters = Vec::new();
+    for voter in values(VOTERS) {
+        let parsed = parse_voter(&voter);
+        voters.push(parsed.ok_or_else(|| refuse(VOTERS, "give it as id@host:port"))?);
+    }
+    let is_voter = voters.iter().any(|voter| voter.node_id == Some(node_id));
+    if !voters.is_empty() && is_voter != roles.is_controller() {
+        let why = if is_voter {
+            format!(
+                "if process.roles contains just the 'broker' role, the node id {node_id} must not be \
+                 included in the set of voters"
+            )
+        } else {
+            format!("the node id {node_id} must be included in the set of voters")
+        };
+        return Err(refuse(VOTERS, &why));
+    }
+    if voters.is_empty() {
+        for server in values(SERVERS) {
+            let address = parse_address(&server);
+            let address = address.ok_or_else(|| refuse(SERVERS, "give it as host:port"))?;
+            voters.push(ListedNode { node_id: None, address });
+        }
+    }
+    match roles {
+        ProcessRoles::Broker if voters.is_empty() => {
+            let why = "a broker that is no controller needs to know where the controllers are: set \
+                       controller.quorum.bootstrap.servers";
+            return Err(refuse("process.roles", why));
+        }
+        ProcessRoles::Broker => {}
+        ProcessRoles::Controller | ProcessRoles::Both if voters.len() < 2 => voters.clear(),
+        ProcessRoles::Controller | ProcessRoles::Both => {}
+    }
+    Ok(voters)
+}
+
+/// How many brokers there are at most, if that is known: this one, where no other can join it, or one for
+/// each controller.
+pub(super) fn brokers(
+    roles: ProcessRoles,
+    listed: &[ListedNode],
+    listeners: &Listeners,
+) -> Option<usize> {
+    let is_closed = listeners.controller.is_empty();
+    let is_known = roles == ProcessRoles::Both && (is_closed || !listed.is_empty());
+    is_known.then_some(listed.len().max(1))
+}
+
+/// What to tell who gives the same single address to all nodes, such as that of a headless service:
+/// each would be a cluster of its own. `own_hosts` are the names under which this node is known.
+pub(super) fn one_address(layers: &Layers, own_hosts: &[&str]) -> Option<String> {
+    if layers.given(VOTERS).is_some_and(|voters| !split_list(&voters.value).is_empty()) {
+        return None;
+    }
+    let servers = split_list(&layers.given(SERVERS)?.value);
+    let [server] = &servers[..] else { return None };
+    let host = parse_address(server)?.host;
+    let is_local = host.parse().map_or(&*host == "localhost", |ip: IpAddr| ip.is_loopback());
+    (!is_local && !own_hosts.contains(&&*host)).then(|| {
+        format!(
+            "{SERVERS}={server} names one address: this node is a cluster of its own. If there are \
+             more nodes, list them all on every one of them"
+        )
+    })
+}
+
+fn parse_voter(text: &str) -> Option<ListedNode> {
+    let (id, address) = text.split_once('@')?;
+    let node_id = id.trim().parse().ok().filter(|id| *id >= 0)?;
+    Some(ListedNode { node_id: Some(node_id), address: parse_address(address)? })
+}
+
+fn parse_address(text: &str) -> Option<Address> {
+    let (host, port) = text.trim().rsplit_once(':')?;
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    (!host.is_empty()).then_some(Address::new(host, port.parse().ok()?))
+}
+
+/// One node of the quorum as the configuration lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedNode {
+    /// `controller.quorum.voters` says it, `controller.quorum.bootstrap.servers` does not.
+    pub node_id: Option<i32>,
+    pub address: Address,
+}

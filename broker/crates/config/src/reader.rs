@@ -1,0 +1,558 @@
+//! From checked settings to the typed parts of [`BrokerConfig`](super::BrokerConfig).
+//!
+//! Every value is parsed before a reader exists, so that reading cannot fail. A name or a type
+//! that does not match the table is a mistake in this file; it shows as a debug assertion in the
+//! first test that loads a configuration.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use broker_common::logging::LogFormat;
+use controller::config_rules::{LeaderBalance, MetadataLimits};
+use storage::CleanerConfig;
+
+use super::error::ConfigError;
+use super::secret::Secret;
+use super::settings::{Layers, Origin};
+use super::table::{self, Scope};
+use super::value::Value;
+use super::{
+    ConnectionLimits, ConnectionRateConfig, ControllerConfig, Durability, Endpoint, FetchConfig,
+    GroupConfig, HttpConfig, Listeners, NetworkConfig, ObserveConfig, OffsetsConfig,
+    ProducerConfig, QuotaConfig, ReplicaSelector, ReplicationConfig, ShareConfig, StorageConfig,
+    TopicDefaults, TransactionsConfig, ValidateCompressed,
+};
+use crate::first_users;
+use crate::first_users::FirstUser;
+use crate::groups::Assignor;
+use crate::groups::ShareMembersConfig;
+use crate::groups::{AssignmentInterval, ConsumerConfig, MigrationPolicy, StreamsConfig};
+use crate::quorum::ListedNode;
+use crate::quota::Windows;
+
+/// Whom the cluster gets.
+pub(super) const ADD_SCRAM: &str = "barnabas.add.scram";
+
+pub(super) struct Reader<'a> {
+    layers: &'a Layers,
+    values: HashMap<&'static str, Value>,
+    /// Brokers there are, if it is known: replication factors are capped to it.
+    cluster_size: i64,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(layers: &'a Layers, brokers: Option<usize>) -> Result<Self, ConfigError> {
+        let mut values = HashMap::new();
+        for key in table::keys(Scope::Broker) {
+            let value = layers
+                .value(key.name)
+                .map_err(|invalid| ConfigError::value(key.name, layers.given(key.name), invalid))?;
+            if let Some(value) = value {
+                values.insert(key.name, value);
+            }
+        }
+        let known = brokers.and_then(|brokers| i64::try_from(brokers).ok());
+        let cluster_size = known.unwrap_or(i64::MAX);
+        Ok(Self { layers, values, cluster_size })
+    }
+
+    pub(super) fn number(&self, name: &str) -> i64 {
+        match self.values.get(name) {
+            Some(Value::Number(number)) => *number,
+            other => mistake(name, other),
+        }
+    }
+
+    /// A number that is never negative, or counts as 0.
+    fn unsigned(&self, name: &str) -> u64 {
+        u64::try_from(self.number(name)).unwrap_or(0)
+    }
+
+    /// Returns a duration in milliseconds. A negative value counts as 0.
+    pub(super) fn millis(&self, name: &str) -> Duration {
+        Duration::from_millis(self.unsigned(name))
+    }
+
+    /// Returns a number only if it is set explicitly, for keys whose default differs from Kafka's.
+    pub(super) fn explicit(&self, name: &str) -> Option<i64> {
+        self.layers.given(name).map(|_| self.number(name))
+    }
+
+    /// Returns a duration in milliseconds only if it is set explicitly.
+    pub(super) fn explicit_millis(&self, name: &str) -> Option<Duration> {
+        self.layers.given(name).map(|_| self.millis(name))
+    }
+
+    fn size(&self, name: &str) -> usize {
+        usize::try_from(self.number(name)).unwrap_or(0)
+    }
+
+    fn int(&self, name: &str) -> i32 {
+        i32::try_from(self.number(name)).unwrap_or(i32::MAX)
+    }
+
+    pub(super) fn flag(&self, name: &str) -> bool {
+        match self.values.get(name) {
+            Some(Value::Boolean(flag)) => *flag,
+            other => mistake(name, other),
+        }
+    }
+
+    fn double(&self, name: &str) -> f64 {
+        match self.values.get(name) {
+            Some(Value::Double(number)) => *number,
+            other => mistake(name, other),
+        }
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        match self.values.get(name) {
+            Some(Value::Text(text)) => Some(text.clone()),
+            None => None,
+            other => mistake(name, other),
+        }
+    }
+
+    pub(super) fn list(&self, name: &str) -> Option<Vec<String>> {
+        match self.values.get(name) {
+            Some(Value::List(list)) => Some(list.clone()),
+            None => None,
+            other => mistake(name, other),
+        }
+    }
+
+    /// Returns the error that rejects the configured value of `name`.
+    pub(super) fn refused(&self, name: &str, why: impl Display) -> ConfigError {
+        ConfigError::refused(name, self.layers.given(name), why)
+    }
+
+    pub(super) fn network(&self) -> NetworkConfig {
+        let buffer = |name| usize::try_from(self.number(name)).ok();
+        NetworkConfig {
+            socket_send_buffer_bytes: buffer("socket.send.buffer.bytes"),
+            socket_receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
+            socket_request_max_bytes: self.size("socket.request.max.bytes"),
+            socket_listen_backlog_size: self.int("socket.listen.backlog.size"),
+            queued_max_request_bytes: u64::try_from(self.number("queued.max.request.bytes"))
+                .ok()
+                .filter(|bytes| *bytes > 0),
+            max_request_partition_size_limit: self.size("max.request.partition.size.limit"),
+        }
+    }
+
+    pub(super) fn connections(&self, listeners: &Listeners) -> ConnectionLimits {
+        let overrides = self.text("max.connections.per.ip.overrides").unwrap_or_default();
+        ConnectionLimits {
+            connections_max_idle_ms: u64::try_from(self.number("connections.max.idle.ms")).ok(),
+            max_connections: self.size("max.connections"),
+            max_connections_per_ip: self.size("max.connections.per.ip"),
+            max_connections_per_ip_overrides: per_ip_overrides(&overrides).unwrap_or_default(),
+            rates: self.connection_rates(listeners),
+        }
+    }
+
+    fn connection_rates(&self, listeners: &Listeners) -> ConnectionRateConfig {
+        const KEY: &str = "max.connection.creation.rate";
+        let names = listeners.bound.iter().chain(&listeners.controller).map(|one| &one.name);
+        let rate = |name: &String| match self.layers.value_for(name, KEY) {
+            Ok(Some(Value::Number(rate))) => Some((name.clone(), rate as f64)),
+            _ => None,
+        };
+        let has_others = listeners.bound.len() > 1;
+        ConnectionRateConfig {
+            of_broker: self.number(KEY) as f64,
+            by_listener: names.filter_map(rate).collect(),
+            exempt: has_others.then(|| listeners.inter_broker.clone()),
+        }
+    }
+
+    pub(super) fn quotas(&self) -> QuotaConfig {
+        let windows = |samples, seconds| Windows {
+            samples: self.size(samples),
+            sample_ms: self.number(seconds).saturating_mul(1000),
+        };
+        QuotaConfig {
+            clients: windows("quota.window.num", "quota.window.size.seconds"),
+            mutations: windows(
+                "controller.quota.window.num",
+                "controller.quota.window.size.seconds",
+            ),
+        }
+    }
+
+    pub(super) fn fetch(&self) -> FetchConfig {
+        FetchConfig {
+            fetch_max_bytes: self.size("fetch.max.bytes"),
+            max_incremental_fetch_session_cache_slots: self
+                .size("max.incremental.fetch.session.cache.slots"),
+            session_cache_max_bytes: self.size("barnabas.session.cache.max.bytes"),
+        }
+    }
+
+    pub(super) fn replication(&self, warnings: &mut Vec<String>) -> ReplicationConfig {
+        ReplicationConfig {
+            replica_lag_time_max_ms: self.number("replica.lag.time.max.ms"),
+            is_lag_time_configured: self.layers.given("replica.lag.time.max.ms").is_some(),
+            replica_fetch_wait_max_ms: self.int("replica.fetch.wait.max.ms"),
+            replica_fetch_min_bytes: self.int("replica.fetch.min.bytes"),
+            replica_fetch_max_bytes: self.int("replica.fetch.max.bytes"),
+            replica_fetch_response_max_bytes: self.int("replica.fetch.response.max.bytes"),
+            replica_fetch_backoff_ms: self.unsigned("replica.fetch.backoff.ms"),
+            replica_socket_timeout_ms: self.unsigned("replica.socket.timeout.ms"),
+            num_replica_fetchers: self.unsigned("num.replica.fetchers"),
+            replica_high_watermark_checkpoint_interval_ms: self
+                .unsigned("replica.high.watermark.checkpoint.interval.ms"),
+            replica_selector: self.replica_selector(warnings),
+            leader_throttled_rate: self.rate("leader.replication.throttled.rate"),
+            follower_throttled_rate: self.rate("follower.replication.throttled.rate"),
+        }
+    }
+
+    /// There is none unless one is given.
+    fn rate(&self, name: &str) -> Option<u64> {
+        self.layers.given(name).map(|_| self.unsigned(name))
+    }
+
+    /// Kafka loads the class by its name; its own two are built in here.
+    fn replica_selector(&self, warnings: &mut Vec<String>) -> ReplicaSelector {
+        const KEY: &str = "replica.selector.class";
+        match self.text(KEY).as_deref() {
+            Some("org.apache.kafka.common.replica.RackAwareReplicaSelector") => {
+                ReplicaSelector::RackAware
+            }
+            None | Some("org.apache.kafka.common.replica.LeaderSelector") => {
+                ReplicaSelector::Leader
+            }
+            Some(other) => {
+                warnings.push(format!(
+                    "{KEY}={other}: no classes are loaded here, so consumers read from leaders; \
+                     org.apache.kafka.common.replica.RackAwareReplicaSelector is built in"
+                ));
+                ReplicaSelector::Leader
+            }
+        }
+    }
+
+    pub(super) fn storage(&self) -> StorageConfig {
+        let given = self.list("log.dirs").or_else(|| self.list("log.dir"));
+        let log_dirs = given.unwrap_or_default().into_iter().map(PathBuf::from).collect();
+        StorageConfig {
+            log_dirs,
+            num_recovery_threads_per_data_dir: self.size("num.recovery.threads.per.data.dir"),
+            log_retention_check_interval_ms: self.unsigned("log.retention.check.interval.ms"),
+            log_flush_offset_checkpoint_interval_ms: self
+                .unsigned("log.flush.offset.checkpoint.interval.ms"),
+            log_flush_start_offset_checkpoint_interval_ms: self
+                .unsigned("log.flush.start.offset.checkpoint.interval.ms"),
+            scrub_interval_ms: u64::try_from(self.number("barnabas.scrub.interval.ms")).ok(),
+            scrub_bytes_per_second: self.unsigned("barnabas.scrub.bytes.per.second"),
+            cleaner: self.cleaner(),
+        }
+    }
+
+    fn cleaner(&self) -> CleanerConfig {
+        CleanerConfig {
+            enable: self.flag("log.cleaner.enable"),
+            threads: self.size("log.cleaner.threads"),
+            dedupe_buffer_size: self.unsigned("log.cleaner.dedupe.buffer.size"),
+            io_buffer_load_factor: self.double("log.cleaner.io.buffer.load.factor"),
+            io_buffer_size: self.size("log.cleaner.io.buffer.size"),
+            io_max_bytes_per_second: self.double("log.cleaner.io.max.bytes.per.second"),
+            backoff_ms: self.unsigned("log.cleaner.backoff.ms"),
+        }
+    }
+
+    /// Returns the values of the `barnabas.metadata.max.*` keys.
+    pub(super) fn metadata_limits(&self) -> MetadataLimits {
+        MetadataLimits {
+            partitions_per_broker: self.size("barnabas.metadata.max.partitions.per.broker"),
+            config_bytes: self.size("barnabas.metadata.max.config.bytes"),
+            delegation_token_bytes: self.size("barnabas.metadata.max.delegation.token.bytes"),
+        }
+    }
+
+    pub(super) fn topics(&self, warnings: &mut Vec<String>) -> TopicDefaults {
+        TopicDefaults {
+            num_partitions: self.int("num.partitions"),
+            default_replication_factor: self.replicas("default.replication.factor", warnings),
+            auto_create_topics_enable: self.flag("auto.create.topics.enable"),
+            delete_topic_enable: self.flag("delete.topic.enable"),
+            leader_balance: LeaderBalance {
+                check_interval_ms: self
+                    .number("leader.imbalance.check.interval.seconds")
+                    .saturating_mul(1000),
+                prefer: self.flag("auto.leader.rebalance.enable"),
+            },
+        }
+    }
+
+    /// Reads a replication factor. A default is capped to the expected size of the cluster. An explicit value is capped
+    /// only on a single node that no other node can join.
+    fn replicas(&self, name: &str, warnings: &mut Vec<String>) -> i16 {
+        let wanted = self.number(name);
+        let explicit = self.layers.given(name).filter(|setting| setting.origin != Origin::BuiltIn);
+        let factor = match explicit {
+            Some(_) if self.cluster_size > 1 => wanted,
+            Some(_) | None => wanted.min(self.cluster_size),
+        };
+        if let Some(setting) = explicit.filter(|_| factor < wanted) {
+            let origin = &setting.origin;
+            warnings.push(format!(
+                "{origin}: {name}={wanted}: using 1, because this is a single node without a \
+                 controller listener. Set the key to 1, or configure a cluster."
+            ));
+        }
+        i16::try_from(factor).unwrap_or(1)
+    }
+
+    pub(super) fn groups(&self, warnings: &mut Vec<String>) -> GroupConfig {
+        GroupConfig {
+            group_initial_rebalance_delay_ms: self.number("group.initial.rebalance.delay.ms"),
+            group_min_session_timeout_ms: self.number("group.min.session.timeout.ms"),
+            group_max_session_timeout_ms: self.number("group.max.session.timeout.ms"),
+            group_max_size: self.size("group.max.size"),
+            consumer: self.consumer_groups(warnings),
+            streams: self.streams_groups(),
+        }
+    }
+
+    /// Reads the assignment interval of a group protocol. An unset interval is the minimum rather than Kafka's 1 s,
+    /// which protects a coordinator that runs the assignor on its own thread.
+    fn assignment(&self, protocol: &str) -> AssignmentInterval {
+        let key = |bound: &str| format!("group.{protocol}.{bound}assignment.interval.ms");
+        let (ms_min, ms_max) = (self.int(&key("min.")), self.int(&key("max.")));
+        let ms = self.layers.given(&key("")).map_or(ms_min, |_| self.int(&key("")));
+        AssignmentInterval { ms, ms_min, ms_max }
+    }
+
+    fn streams_groups(&self) -> StreamsConfig {
+        StreamsConfig {
+            session_timeout_ms: self.int("group.streams.session.timeout.ms"),
+            session_timeout_ms_min: self.int("group.streams.min.session.timeout.ms"),
+            session_timeout_ms_max: self.int("group.streams.max.session.timeout.ms"),
+            heartbeat_ms: self.int("group.streams.heartbeat.interval.ms"),
+            heartbeat_ms_min: self.int("group.streams.min.heartbeat.interval.ms"),
+            heartbeat_ms_max: self.int("group.streams.max.heartbeat.interval.ms"),
+            assignment: self.assignment("streams"),
+            max_size: self.size("group.streams.max.size"),
+            standby_replicas: self.int("group.streams.num.standby.replicas"),
+            standby_replicas_max: self.int("group.streams.max.standby.replicas"),
+            initial_rebalance_delay_ms: self.int("group.streams.initial.rebalance.delay.ms"),
+            rack_aware_tags: self
+                .list("group.streams.rack.aware.assignment.tags")
+                .unwrap_or_default(),
+        }
+    }
+
+    fn consumer_groups(&self, warnings: &mut Vec<String>) -> ConsumerConfig {
+        const KEY: &str = "group.consumer.assignors";
+        /// Kafka takes the names of its classes too.
+        const CLASSES: &str = "org.apache.kafka.coordinator.group.assignor.";
+        let assignors = self.list(KEY).unwrap_or_default();
+        let policy = self.text("group.consumer.migration.policy");
+        let mut known = |name: &String| match name.strip_prefix(CLASSES).unwrap_or(name) {
+            "uniform" | "UniformAssignor" => Some(Assignor::Uniform),
+            "range" | "RangeAssignor" => Some(Assignor::Range),
+            _ => {
+                warnings.push(format!("{KEY}: there is no {name} here, only uniform and range"));
+                None
+            }
+        };
+        ConsumerConfig {
+            session_timeout_ms: self.int("group.consumer.session.timeout.ms"),
+            session_timeout_ms_min: self.int("group.consumer.min.session.timeout.ms"),
+            session_timeout_ms_max: self.int("group.consumer.max.session.timeout.ms"),
+            heartbeat_ms: self.int("group.consumer.heartbeat.interval.ms"),
+            heartbeat_ms_min: self.int("group.consumer.min.heartbeat.interval.ms"),
+            heartbeat_ms_max: self.int("group.consumer.max.heartbeat.interval.ms"),
+            assignment: self.assignment("consumer"),
+            max_size: self.size("group.consumer.max.size"),
+            assignors: assignors.iter().filter_map(&mut known).collect(),
+            migration: MigrationPolicy::from_name(&policy.unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn offsets(&self, warnings: &mut Vec<String>) -> OffsetsConfig {
+        OffsetsConfig {
+            offset_metadata_max_bytes: self.size("offset.metadata.max.bytes"),
+            offsets_commit_timeout_ms: self.unsigned("offsets.commit.timeout.ms"),
+            offsets_retention_ms: in_ms("minutes", self.number("offsets.retention.minutes")),
+            offsets_retention_check_interval_ms: self.number("offsets.retention.check.interval.ms"),
+            offsets_topic_num_partitions: self.int("offsets.topic.num.partitions"),
+            offsets_topic_replication_factor: self
+                .replicas("offsets.topic.replication.factor", warnings),
+            offsets_topic_segment_bytes: self.int("offsets.topic.segment.bytes"),
+        }
+    }
+
+    pub(super) fn producers(&self) -> ProducerConfig {
+        ProducerConfig {
+            producer_id_expiration_ms: self.number("producer.id.expiration.ms"),
+            producer_id_expiration_check_interval_ms: self
+                .number("producer.id.expiration.check.interval.ms"),
+        }
+    }
+
+    pub(super) fn transactions(&self, warnings: &mut Vec<String>) -> TransactionsConfig {
+        TransactionsConfig {
+            transaction_max_timeout_ms: self.int("transaction.max.timeout.ms"),
+            transactional_id_expiration_ms: self.number("transactional.id.expiration.ms"),
+            abort_grace_ms: self
+                .number("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+            partition_verification: self.flag("transaction.partition.verification.enable"),
+            remove_expired_cleanup_interval_ms: self
+                .number("transaction.remove.expired.transaction.cleanup.interval.ms"),
+            state_log_num_partitions: self.int("transaction.state.log.num.partitions"),
+            state_log_replication_factor: self
+                .replicas("transaction.state.log.replication.factor", warnings),
+            state_log_min_isr: self.int("transaction.state.log.min.isr"),
+            state_log_segment_bytes: self.int("transaction.state.log.segment.bytes"),
+        }
+    }
+
+    pub(super) fn share(&self, warnings: &mut Vec<String>) -> ShareConfig {
+        ShareConfig {
+            max_sessions: self.size("group.share.max.share.sessions"),
+            members: ShareMembersConfig {
+                session_timeout_ms: self.int("group.share.session.timeout.ms"),
+                session_timeout_ms_min: self.int("group.share.min.session.timeout.ms"),
+                session_timeout_ms_max: self.int("group.share.max.session.timeout.ms"),
+                heartbeat_ms: self.int("group.share.heartbeat.interval.ms"),
+                heartbeat_ms_min: self.int("group.share.min.heartbeat.interval.ms"),
+                heartbeat_ms_max: self.int("group.share.max.heartbeat.interval.ms"),
+                assignment: self.assignment("share"),
+                max_size: self.size("group.share.max.size"),
+            },
+            dead_letter_prefix: self
+                .text("errors.deadletterqueue.topic.name.prefix")
+                .unwrap_or_default(),
+            creates_dead_letter_topics: self
+                .flag("errors.deadletterqueue.auto.create.topics.enable"),
+            state_topic_num_partitions: self.int("share.coordinator.state.topic.num.partitions"),
+            state_topic_replication_factor: self
+                .replicas("share.coordinator.state.topic.replication.factor", warnings),
+            state_topic_min_isr: self.int("share.coordinator.state.topic.min.isr"),
+            state_topic_segment_bytes: self.int("share.coordinator.state.topic.segment.bytes"),
+        }
+    }
+
+    pub(super) fn controller(
+        &self,
+        storage: &StorageConfig,
+        quorum: Vec<ListedNode>,
+    ) -> Result<ControllerConfig, ConfigError> {
+        const SNAPSHOT_BYTES: &str = "metadata.log.max.record.bytes.between.snapshots";
+        let given = self.text("metadata.log.dir").map(PathBuf::from);
+        let first = || storage.log_dirs.first().cloned().unwrap_or_default();
+        Ok(ControllerConfig {
+            quorum,
+            metadata_log_dir: given.unwrap_or_else(first),
+            metadata_log_max_record_bytes_between_snapshots: self
+                .layers
+                .given(SNAPSHOT_BYTES)
+                .map(|_| self.unsigned(SNAPSHOT_BYTES)),
+            broker_heartbeat_interval_ms: self.unsigned("broker.heartbeat.interval.ms"),
+            broker_session_timeout_ms: self.number("broker.session.timeout.ms"),
+            controlled_shutdown: self.flag("controlled.shutdown.enable"),
+            shutdown_redirect_ms: self.unsigned("barnabas.shutdown.redirect.ms"),
+            first_users: self.first_users()?,
+        })
+    }
+
+    fn first_users(&self) -> Result<Vec<FirstUser>, ConfigError> {
+        let given = self.layers.given(ADD_SCRAM);
+        let users = given.map_or(Ok(Vec::new()), |setting| first_users::parse(&setting.value));
+        users.map_err(|why| ConfigError::refused(ADD_SCRAM, given, why))
+    }
+
+    pub(super) fn durability(&self) -> Durability {
+        match self.text("barnabas.durability").as_deref() {
+            Some("kafka") => Durability::Kafka,
+            _ => Durability::PowerLoss,
+        }
+    }
+
+    pub(super) fn validate_compressed(&self) -> ValidateCompressed {
+        match self.text("barnabas.validate.compressed").as_deref() {
+            Some("header") => ValidateCompressed::Header,
+            _ => ValidateCompressed::Full,
+        }
+    }
+
+    pub(super) fn observe(&self) -> ObserveConfig {
+        let json = self.text("barnabas.log.format").as_deref() == Some("json");
+        ObserveConfig {
+            telemetry_max_bytes: self.size("telemetry.max.bytes"),
+            log_level: self.text("barnabas.log.level").unwrap_or_default().to_lowercase(),
+            log_format: if json { LogFormat::Json } else { LogFormat::Text },
+        }
+    }
+
+    pub(super) fn http(&self) -> Result<HttpConfig, ConfigError> {
+        const HTTP: &str = "barnabas.http.listeners";
+        let address = |url: &String| {
+            let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
+            let endpoint = match scheme {
+                "http" | "https" => {
+                    Endpoint::parse(&format!("{scheme}://{}", address.trim_end_matches('/'))).ok()
+                }
+                _ => None,
+            };
+            endpoint.ok_or_else(|| {
+                let why = format!("{url:?} is no http://host:port or https://host:port");
+                ConfigError::refused(HTTP, self.layers.given(HTTP), why)
+            })
+        };
+        let addresses: Result<_, _> =
+            self.list(HTTP).unwrap_or_default().iter().map(address).collect();
+        Ok(HttpConfig {
+            listeners: addresses?,
+            is_asked_for: self.layers.given(HTTP).is_some(),
+            names: self.list("barnabas.http.names").unwrap_or_default(),
+            takes_changes: self.flag("barnabas.http.write"),
+            registry: self.registry()?,
+        })
+    }
+
+    fn registry(&self) -> Result<Option<Secret>, ConfigError> {
+        const REGISTRY: &str = "barnabas.http.registry.url";
+        let given = self.layers.given(REGISTRY).filter(|setting| !setting.value.is_empty());
+        let Some(setting) = given else { return Ok(None) };
+        if !setting.value.starts_with("http://") && !setting.value.starts_with("https://") {
+            return Err(ConfigError::refused(
+                REGISTRY,
+                given,
+                "it begins with http:// or https://",
+            ));
+        }
+        Ok(Some(Secret::new(&*setting.value)))
+    }
+}
+
+fn mistake<T: Default>(name: &str, found: Option<&Value>) -> T {
+    debug_assert!(false, "{name} is read as another type than it has: {found:?}");
+    T::default()
+}
+
+/// A duration in milliseconds, by the unit in which the key's name ends. -1 stays -1: no limit.
+fn in_ms(key: &str, value: i64) -> i64 {
+    let unit = match key.rsplit('.').next() {
+        Some("hours") => 3_600_000,
+        Some("minutes") => 60_000,
+        Some("seconds") => 1_000,
+        _ => 1,
+    };
+    if value < 0 { value } else { value.saturating_mul(unit) }
+}
+
+/// `host:limit,host:limit`.
+pub(super) fn per_ip_overrides(text: &str) -> Option<Vec<(String, usize)>> {
+    let entry = |pair: String| {
+        let (host, limit) = pair.rsplit_once(':')?;
+        (!host.is_empty()).then_some(())?;
+        Some((host.trim().to_owned(), limit.trim().parse().ok()?))
+    };
+    super::value::split_list(text).into_iter().map(entry).collect()
+}

@@ -1,0 +1,276 @@
+//! Where the configuration meets the metadata: the controller's rules, and what the metadata's
+//! dynamic configs mean for this broker and for a topic.
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::internal_topics::SHARE_STATE_TOPIC;
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use controller::config_rules::{
+    ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits,
+};
+use controller::error::ApiError;
+use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
+use protocol_codec::error_code::ErrorCode;
+use storage::LogConfig;
+
+use super::alter::{self, AlterError, Configs};
+use super::describe::Overrides;
+use super::table::Scope;
+use super::value::Value;
+use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig};
+
+impl ConfigRules for LiveConfig {
+    fn validate(
+        &self,
+        resource: &ConfigResource,
+        proposed: &ConfigMap,
+        existing: &ConfigMap,
+    ) -> Result<(), ApiError> {
+        let config = self.load();
+        let proposed = changed_or_known(resource.kind, proposed, existing);
+        let checked = match resource.kind {
+            ConfigResourceType::Topic => config.validate_topic_configs(&proposed),
+            ConfigResourceType::Broker => {
+                config.validate_broker_configs(!resource.name.is_empty(), &proposed)
+            }
+            ConfigResourceType::Group => config.validate_group_configs(&resource.name, &proposed),
+            ConfigResourceType::ClientMetrics => {
+                alter::validate_client_metrics_configs(&resource.name, &proposed)
+            }
+        };
+        checked.map_err(|error| match error {
+            AlterError::InvalidConfig(why) => ApiError::new(ErrorCode::InvalidConfig, why),
+            AlterError::InvalidRequest(why) => ApiError::new(ErrorCode::InvalidRequest, why),
+        })
+    }
+
+    fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool {
+        alter::is_list(scope(kind), name)
+    }
+
+    fn default_value(&self, kind: ConfigResourceType, name: &str) -> Option<String> {
+        alter::list_default(scope(kind), name).map(str::to_owned)
+    }
+
+    fn election(&self, configs: &ConfigsImage, topic: &str) -> ElectionConfig {
+        self.load().election(configs, topic)
+    }
+
+    fn leader_balance(&self) -> LeaderBalance {
+        self.load().topics.leader_balance
+    }
+
+    fn metadata_limits(&self) -> MetadataLimits {
+        self.load().metadata_limits
+    }
+
+    fn mutation_burst_seconds(&self) -> f64 {
+        self.load().quotas.mutations.memory_ms() as f64 / 1000.0
+    }
+
+    fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
+        self.load().internal_replication_factor(topic)
+    }
+}
+
+impl BrokerConfig {
+    /// Returns how the coordinator of `topic`, one of the three internal topics, reads and writes it.
+    pub fn coordinator_log(&self, topic: &str) -> CoordinatorLogConfig {
+        match topic {
+            OFFSETS_TOPIC => self.coordinators.offsets_log,
+            SHARE_STATE_TOPIC => self.coordinators.share_log,
+            _ => self.coordinators.transaction_log,
+        }
+    }
+
+    /// Returns the configured replication factor of an internal topic, or `None` for any other topic.
+    pub fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
+        let wanted = match topic {
+            OFFSETS_TOPIC => self.offsets.offsets_topic_replication_factor,
+            TRANSACTION_STATE_TOPIC => self.transactions.state_log_replication_factor,
+            SHARE_STATE_TOPIC => self.share.state_topic_replication_factor,
+            _ => return None,
+        };
+        Some(usize::try_from(wanted).unwrap_or(1))
+    }
+}
+
+/// The table of keys for a kind of resource.
+pub fn scope(kind: ConfigResourceType) -> Scope {
+    match kind {
+        ConfigResourceType::Topic => Scope::Topic,
+        ConfigResourceType::Broker => Scope::Broker,
+        ConfigResourceType::ClientMetrics => Scope::ClientMetrics,
+        ConfigResourceType::Group => Scope::Group,
+    }
+}
+
+/// The proposed configs without those that another release set, that this one does not know and
+/// that stay as they are: they must not stand in the way of other changes.
+fn changed_or_known<'a>(
+    kind: ConfigResourceType,
+    proposed: &'a ConfigMap,
+    existing: &ConfigMap,
+) -> Configs<'a> {
+    let known = |name: &str| super::table::find(scope(kind), name).is_some();
+    proposed
+        .iter()
+        .filter(|(name, value)| known(name) || existing.get(*name) != Some(*value))
+        .map(|(name, value)| (&**name, &**value))
+        .collect()
+}
+
+impl LiveConfig {
+    /// Takes over the dynamic broker configs of the metadata. If they contradict each other, the
+    /// configuration in force stays, and that is said in the log.
+    pub fn follow(&self, configs: &ConfigsImage) {
+        let node_id = self.load().node_id;
+        let all_brokers = overrides(configs, &ConfigResource::default_broker());
+        let this_broker = overrides(configs, &ConfigResource::broker(node_id));
+        if let Err(error) = self.apply(all_brokers, this_broker) {
+            tracing::error!(%error, "the dynamic broker configs could not be applied");
+        }
+    }
+}
+
+impl BrokerConfig {
+    /// What holds for the elections of `topic`. The dynamic settings are those of `configs`, which may be a
+    /// moment ahead of what this node goes by itself: whoever changes them decides with them at once.
+    fn election(&self, configs: &ConfigsImage, topic: &str) -> ElectionConfig {
+        let resources = [
+            ConfigResource::topic(topic),
+            ConfigResource::broker(self.node_id),
+            ConfigResource::default_broker(),
+        ];
+        let value = |name: &str| {
+            let set = resources.iter().filter_map(|resource| configs.value(resource, name));
+            self.layers.fixed_value_or(name, set.map(|text| &**text))
+        };
+        let min_insync_replicas = match value("min.insync.replicas") {
+            Some(Value::Number(number)) => usize::try_from(number).unwrap_or(1),
+            _ => 1,
+        };
+        let unclean = value("unclean.leader.election.enable") == Some(Value::Boolean(true));
+        ElectionConfig { min_insync_replicas, unclean }
+    }
+
+    /// The settings of the logs of `topic` as the metadata has it.
+    pub fn topic_log_config(&self, configs: &ConfigsImage, topic: &str) -> LogConfig {
+        self.log_config(overrides(configs, &ConfigResource::topic(topic)))
+    }
+}
+
+/// What is set on `resource`, by name.
+pub fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource) -> Overrides<'a> {
+    let set = configs.of(resource).into_iter().flatten();
+    set.map(|(name, value)| (&**name, &**value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+
+    use super::*;
+    use crate::Sources;
+
+    fn live() -> LiveConfig {
+        LiveConfig::new(BrokerConfig::load(&Sources::default()).unwrap().config)
+    }
+
+    fn map(pairs: &[(&str, &str)]) -> ConfigMap {
+        pairs.iter().map(|(name, value)| (Arc::from(*name), Arc::from(*value))).collect()
+    }
+
+    #[test]
+    fn refusals_carry_kafkas_error_codes() {
+        let code = |resource, pairs: &[(&str, &str)], existing: &[(&str, &str)]| {
+            live().validate(&resource, &map(pairs), &map(existing)).map_err(|error| error.code)
+        };
+        let topic = || ConfigResource::topic("t");
+        let bogus = [("bogus", "1")];
+        assert_eq!(code(topic(), &bogus, &[]), Err(ErrorCode::InvalidConfig));
+        assert_eq!(code(topic(), &bogus, &[("bogus", "2")]), Err(ErrorCode::InvalidConfig));
+        assert_eq!(code(topic(), &bogus, &bogus), Ok(()), "set by another release");
+        let read_only = [("num.partitions", "2")];
+        let broker = ConfigResource::default_broker();
+        assert_eq!(code(broker, &read_only, &[]), Err(ErrorCode::InvalidRequest));
+        let group = ConfigResource::new(ConfigResourceType::Group, "g");
+        assert_eq!(code(group, &bogus, &[]), Err(ErrorCode::InvalidConfig));
+        let metrics = ConfigResource::new(ConfigResourceType::ClientMetrics, "m");
+        assert_eq!(code(metrics, &bogus, &[]), Err(ErrorCode::InvalidRequest));
+    }
+
+    #[test]
+    fn leaders_are_elected_and_move_back_as_configured() {
+        let overrides = [
+            "auto.leader.rebalance.enable=false",
+            "leader.imbalance.check.interval.seconds=7",
+            "unclean.leader.election.enable=true",
+        ];
+        let overrides = overrides.map(str::to_owned).to_vec();
+        let sources = Sources { overrides, ..Sources::default() };
+        let given = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
+        let told = |live: &LiveConfig| {
+            let unclean = live.election(&ConfigsImage::default(), "t").unclean;
+            (live.leader_balance(), unclean)
+        };
+        let balance = |check_interval_ms, prefer| LeaderBalance { check_interval_ms, prefer };
+        assert_eq!(told(&live()), (balance(300_000, true), false));
+        assert_eq!(told(&given), (balance(7000, false), true));
+    }
+
+    /// A controller decides about eligible replicas with the very change that somebody asks for.
+    #[test]
+    fn elections_go_by_what_the_metadata_says_and_then_by_the_file() {
+        let overrides = vec!["min.insync.replicas=3".to_owned()];
+        let sources = Sources { overrides, ..Sources::default() };
+        let live = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
+        let image = |set: &[(ConfigResource, &str)]| {
+            let config = |(resource, value): &(ConfigResource, &str)| MetadataRecord::Config {
+                resource: resource.clone(),
+                name: "min.insync.replicas".into(),
+                value: Some((*value).into()),
+            };
+            let records: Vec<MetadataRecord> = set.iter().map(config).collect();
+            let position = LogPosition { index: 1, term: 1 };
+            apply(&MetadataImage::default(), position, &records).unwrap()
+        };
+        let min = |set: &[(ConfigResource, &str)]| {
+            live.election(&image(set).configs, "t").min_insync_replicas
+        };
+        let all = ConfigResource::default_broker;
+        assert_eq!(min(&[]), 3);
+        assert_eq!(min(&[(all(), "1")]), 1);
+        assert_eq!(min(&[(all(), "1"), (ConfigResource::topic("t"), "2")]), 2);
+        live.follow(&image(&[(all(), "1")]).configs);
+        assert_eq!(min(&[]), 3, "nobody sets it any more, and this node has not heard of that yet");
+    }
+
+    #[test]
+    fn clients_may_create_as_much_at_once_as_configured() {
+        let overrides = ["controller.quota.window.num=3", "controller.quota.window.size.seconds=5"];
+        let overrides = overrides.map(str::to_owned).to_vec();
+        let sources = Sources { overrides, ..Sources::default() };
+        let given = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
+        let seconds = [live(), given].map(|live| live.mutation_burst_seconds());
+        assert!(seconds.into_iter().eq([11.0, 15.0]), "{seconds:?}");
+    }
+
+    #[test]
+    fn lists_can_be_added_to() {
+        let live = live();
+        assert!(live.is_list(ConfigResourceType::Topic, "cleanup.policy"));
+        assert!(!live.is_list(ConfigResourceType::Broker, "message.max.bytes"));
+        let default = live.default_value(ConfigResourceType::Topic, "cleanup.policy");
+        assert_eq!(default.as_deref(), Some("delete"));
+    }
+
+    #[test]
+    fn metadata_without_configs_changes_nothing() {
+        let live = live();
+        let none = ConfigsImage::default();
+        live.follow(&none);
+        assert_eq!(live.load().topic_log_config(&none, "t"), LogConfig::default());
+    }
+}

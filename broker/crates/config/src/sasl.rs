@@ -1,0 +1,366 @@
+//! The settings of SASL: which mechanisms each listener has and whom they let in, and how this node logs in at
+//! the others.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::sasl_mechanism::SaslMechanism;
+
+use super::error::ConfigError;
+use super::jaas::LoginModules;
+use super::listener_keys::ListenerKeys;
+use super::listeners::{Endpoint, Listeners};
+use super::oauth::OauthConfig;
+use super::secret::Secret;
+use super::settings::Layers;
+use super::value::Value;
+use crate::jaas::JaasFile;
+
+/// Everything about SASL.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SaslConfig {
+    /// The listeners that have SASL, by name.
+    listeners: BTreeMap<String, SaslListener>,
+    /// `sasl.server.max.receive.size`
+    pub max_receive_size: usize,
+    /// `connection.failed.authentication.delay.ms`
+    pub failed_authentication_delay: Duration,
+    pub delegation_tokens: DelegationTokenSettings,
+    /// How this node logs in at other brokers; `None`: their listener has no SASL.
+    pub to_brokers: Option<SaslIdentity>,
+    /// How this node logs in at controllers; `None`: their listener has no SASL.
+    pub to_controllers: Option<SaslIdentity>,
+}
+
+/// Delegation tokens (KIP-48).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DelegationTokenSettings {
+    /// `delegation.token.secret.key`, the same on all nodes. `None`: there are no tokens.
+    pub secret_key: Option<Secret>,
+    /// `delegation.token.max.lifetime.ms`
+    pub max_lifetime_ms: i64,
+    /// `delegation.token.expiry.time.ms`
+    pub expiry_time_ms: i64,
+    /// `delegation.token.expiry.check.interval.ms`
+    pub check_interval: Duration,
+}
+
+/// A listener of this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SaslListener {
+    /// In the order of `sasl.enabled.mechanisms`.
+    pub mechanisms: Vec<EnabledMechanism>,
+    /// Who this node is at the same listener of others, if nodes use it among themselves.
+    pub nodes: Option<SaslIdentity>,
+}
+
+/// A mechanism of one listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnabledMechanism {
+    pub mechanism: SaslMechanism,
+    pub jaas: Arc<LoginModules>,
+    /// How tokens are checked, for OAUTHBEARER.
+    pub oauth: Option<OauthConfig>,
+    /// After this time clients have to authenticate again (`connections.max.reauth.ms`).
+    pub max_reauth: Option<Duration>,
+}
+
+/// Who this node is to others.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SaslIdentity {
+    pub mechanism: SaslMechanism,
+    pub user: String,
+    /// Of OAUTHBEARER the token, which says who he is.
+    pub password: String,
+    /// User and password are the id and the secret of a delegation token.
+    pub is_by_token: bool,
+}
+
+impl SaslConfig {
+    /// The settings of a listener that has SASL.
+    pub fn listener(&self, name: &str) -> Option<&SaslListener> {
+        self.listeners.get(name)
+    }
+
+    /// How tokens are checked, by all listeners that take them.
+    pub fn oauth(&self) -> impl Iterator<Item = &OauthConfig> {
+        let mechanisms = self.listeners.values().flat_map(|listener| &listener.mechanisms);
+        mechanisms.filter_map(|one| one.oauth.as_ref())
+    }
+
+    /// What the operator should know of listeners that take more than they might.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let listeners = self.listeners.iter().flat_map(|(name, listener)| {
+            listener.mechanisms.iter().filter_map(move |one| Some((name, one.oauth.as_ref()?)))
+        });
+        listeners.flat_map(|(name, oauth)| oauth.warnings(name)).collect()
+    }
+
+    /// Those whom PLAIN lets in, each with his listener.
+    fn plain_users(&self) -> impl Iterator<Item = (&str, &str)> {
+        let plain = |one: &&EnabledMechanism| one.mechanism == SaslMechanism::Plain;
+        self.listeners.iter().flat_map(move |(listener, settings)| {
+            let modules = settings.mechanisms.iter().filter(plain);
+            modules.flat_map(|one| one.jaas.plain_users()).map(|user| (listener.as_str(), user))
+        })
+    }
+
+    /// Returns whether `user` is a PLAIN user of any listener, or the user with which this node authenticates.
+    pub fn has_jaas_user(&self, user: &str) -> bool {
+        self.plain_users().any(|(_, name)| name == user)
+            || self.nodes().any(|(_, identity)| identity.user == user)
+    }
+
+    /// The users of PLAIN whom `other` does not let in, each with his listener.
+    pub fn users_missing_in<'a>(&'a self, other: &'a Self) -> Vec<(&'a str, &'a str)> {
+        let stay: HashSet<_> = other.plain_users().collect();
+        self.plain_users().filter(|user| !stay.contains(user)).collect()
+    }
+
+    /// Who nodes are at the listeners at which they log in at each other.
+    pub fn nodes(&self) -> impl Iterator<Item = (&str, &SaslIdentity)> {
+        let listeners = self.listeners.iter();
+        listeners.filter_map(|(name, one)| Some((&**name, one.nodes.as_ref()?)))
+    }
+
+    /// Reads the settings of all listeners that have SASL, and of the connections to other nodes.
+    ///
+    /// # Errors
+    /// A mechanism that is not there, or that lets nobody in.
+    pub(super) fn read(
+        layers: &Layers,
+        listeners: &Listeners,
+        has_quorum: bool,
+    ) -> Result<Self, ConfigError> {
+        let read = Reader { layers };
+        let identity = |listener: Option<&String>, key| match listener {
+            // Who is alone logs in nowhere.
+            _ if !has_quorum && layers.given(key).is_none() => Ok(None),
+            Some(name) if listeners.protocol(name).has_sasl() => read.identity(name, key).map(Some),
+            _ => Ok(None),
+        };
+        let to_brokers = Some(&listeners.inter_broker).filter(|name| !name.is_empty());
+        let to_controllers = listeners.to_controllers.as_ref();
+        let to_brokers = match identity(to_brokers, "sasl.mechanism.inter.broker.protocol") {
+            // Who is only a controller can do without: it merely hears sooner that a broker has ended.
+            Err(_) if listeners.bound.is_empty() => None,
+            identity => identity?,
+        };
+        let to_controllers = identity(to_controllers, "sasl.mechanism.controller.protocol")?;
+        let mut own = BTreeMap::new();
+        for Endpoint { name, .. } in listeners.bound.iter().chain(&listeners.controller) {
+            if !listeners.protocol(name).has_sasl() {
+                continue;
+            }
+            let nodes = if listeners.controller.iter().any(|endpoint| endpoint.name == *name) {
+                to_controllers.clone()
+            } else {
+                to_brokers.clone().filter(|_| listeners.inter_broker == *name)
+            };
+            let mechanisms = read.mechanisms(name)?;
+            if let Some(nodes) = &nodes
+                && mechanisms.iter().all(|one| one.mechanism != nodes.mechanism)
+            {
+                return Err(read.nodes_stay_out(name, nodes.mechanism));
+            }
+            own.insert(name.clone(), SaslListener { mechanisms, nodes });
+        }
+        let number = |key| match layers.value(key) {
+            Ok(Some(Value::Number(number))) => u64::try_from(number).unwrap_or(0),
+            _ => 0,
+        };
+        Ok(Self {
+            listeners: own,
+            max_receive_size: number("sasl.server.max.receive.size") as usize,
+            failed_authentication_delay: Duration::from_millis(number(
+                "connection.failed.authentication.delay.ms",
+            )),
+            delegation_tokens: DelegationTokenSettings {
+                secret_key: match layers.value("delegation.token.secret.key") {
+                    Ok(Some(Value::Secret(key))) if !key.is_empty() => Some(Secret::new(key)),
+                    _ => None,
+                },
+                max_lifetime_ms: number("delegation.token.max.lifetime.ms").cast_signed(),
+                expiry_time_ms: number("delegation.token.expiry.time.ms").cast_signed(),
+                check_interval: Duration::from_millis(number(
+                    "delegation.token.expiry.check.interval.ms",
+                )),
+            },
+            to_brokers,
+            to_controllers,
+        })
+    }
+}
+
+const ENABLED: &str = "sasl.enabled.mechanisms";
+const JAAS_FILE: &str = "barnabas.jaas.file";
+
+struct Reader<'a> {
+    layers: &'a Layers,
+}
+
+impl Reader<'_> {
+    fn mechanisms(&self, listener: &str) -> Result<Vec<EnabledMechanism>, ConfigError> {
+        let keys = ListenerKeys { layers: self.layers, listener, mechanism: None };
+        let names = keys.list(ENABLED)?;
+        if names.is_empty() {
+            let why = format!("listener {listener} has SASL and no mechanism");
+            return Err(keys.refused(ENABLED, why));
+        }
+        let mut enabled = Vec::new();
+        for name in names {
+            let mechanism = known(&name).map_err(|why| {
+                keys.refused(ENABLED, format!("{why}, which listener {listener} would use"))
+            })?;
+            self.check_callback_handler(listener, mechanism)?;
+            let jaas = Arc::new(self.jaas(listener, mechanism)?);
+            if mechanism == SaslMechanism::Plain && jaas.plain_users().next().is_none() {
+                return Err(self.nobody(listener));
+            }
+            let oauth = (mechanism == SaslMechanism::OauthBearer)
+                .then(|| OauthConfig::of(self.layers, listener, &jaas))
+                .transpose()?;
+            let keys = ListenerKeys { mechanism: Some(mechanism), ..keys };
+            let max_reauth = Some(keys.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0);
+            let max_reauth = max_reauth.map(Duration::from_millis);
+            enabled.push(EnabledMechanism { mechanism, jaas, oauth, max_reauth });
+        }
+        Ok(enabled)
+    }
+
+    /// Rejects a custom server callback handler. Ignoring it would authenticate clients by other rules than the
+    /// operator has configured.
+    fn check_callback_handler(
+        &self,
+        listener: &str,
+        mechanism: SaslMechanism,
+    ) -> Result<(), ConfigError> {
+        let built_in = match mechanism {
+            SaslMechanism::Plain => {
+                "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler"
+            }
+            SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
+                "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler"
+            }
+            // `OauthConfig` checks the handler of this mechanism.
+            SaslMechanism::OauthBearer => return Ok(()),
+        };
+        let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
+        let key = keys.own_name("sasl.server.callback.handler.class");
+        match self.layers.given(&key) {
+            Some(setting) if !["", built_in].contains(&setting.value.trim()) => {
+                let why = format!(
+                    "Barnabas cannot load Java classes; remove this setting to use the built-in {mechanism} \
+                     authentication"
+                );
+                Err(ConfigError::refused(&key, Some(setting), why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The JAAS settings of a mechanism on a listener. There may be none: SCRAM needs them only to log in
+    /// elsewhere.
+    fn jaas(&self, listener: &str, mechanism: SaslMechanism) -> Result<LoginModules, ConfigError> {
+        let key = self.jaas_key(listener, mechanism);
+        let Some(setting) = self.layers.given(&key) else {
+            let section = self.layers.jaas_file.section(listener, mechanism).unwrap_or_default();
+            // Java substitutes system properties in a JAAS file. Here the placeholder would become the password.
+            if section.has_placeholder() {
+                let why = format!(
+                    "an option for {mechanism} contains a ${{...}} placeholder, which is not expanded in a \
+                     JAAS file; write the value itself, or use {key} with a config provider"
+                );
+                return Err(ConfigError::refused(JAAS_FILE, self.layers.given(JAAS_FILE), why));
+            }
+            return Ok(section);
+        };
+        LoginModules::parse(&setting.value)
+            .map_err(|why| ConfigError::refused(&key, Some(setting), why))
+    }
+
+    /// Who this node is to those that listen there.
+    fn identity(&self, listener: &str, key: &str) -> Result<SaslIdentity, ConfigError> {
+        let given = self.layers.given(key);
+        let name = given.map_or("GSSAPI", |setting| setting.value.trim());
+        let refuse = |why: String| ConfigError::refused(key, given, why);
+        let mechanism = known(name).map_err(|why| {
+            refuse(format!(
+                "{why}, by which this node would log in at listener {listener} of others"
+            ))
+        })?;
+        if mechanism == SaslMechanism::OauthBearer {
+            return Err(refuse("nodes log in at each other by PLAIN or SCRAM".to_owned()));
+        }
+        let jaas = self.jaas(listener, mechanism)?;
+        let user = jaas.option("username").filter(|user| !user.is_empty());
+        // By an empty one everybody would get in as a node.
+        let password = jaas.option("password").filter(|password| !password.is_empty());
+        let Some((user, password)) = user.zip(password) else {
+            let key = self.jaas_key(listener, mechanism);
+            return Err(refuse(format!(
+                "{key} has to say username=\"...\" password=\"...\": by them this node logs in at the \
+                 others"
+            )));
+        };
+        let (user, password) = (user.to_owned(), password.to_owned());
+        Ok(SaslIdentity { mechanism, user, password, is_by_token: false })
+    }
+
+    /// `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only key that Kafka reads for a listener.
+    fn jaas_key(&self, listener: &str, mechanism: SaslMechanism) -> String {
+        let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
+        keys.own_name("sasl.jaas.config")
+    }
+
+    fn nodes_stay_out(&self, listener: &str, mechanism: SaslMechanism) -> ConfigError {
+        let why =
+            format!("{mechanism} has to be in it: by it the nodes log in at listener {listener}");
+        ListenerKeys { layers: self.layers, listener, mechanism: None }.refused(ENABLED, why)
+    }
+
+    fn nobody(&self, listener: &str) -> ConfigError {
+        let key = self.jaas_key(listener, SaslMechanism::Plain);
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+        let hint = match self.layers.given("sasl.jaas.config") {
+            Some(_) => " (sasl.jaas.config without listener and mechanism counts for clients only)",
+            None => "",
+        };
+        let why = format!(
+            "PLAIN on listener {listener} lets nobody in{hint}; name who may: {module} \
+             user_alice=\"PASSWORD\";"
+        );
+        ConfigError::refused(&key, self.layers.given(&key), why)
+    }
+}
+
+fn known(name: &str) -> Result<SaslMechanism, String> {
+    let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
+    SaslMechanism::from_name(name).ok_or_else(|| match name {
+        "GSSAPI" => format!("GSSAPI (Kerberos, the default) is not there yet; choose of {names}"),
+        _ => format!("{name} is none of {names}"),
+    })
+}
+
+/// Passwords stay out of logs.
+impl fmt::Debug for SaslIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SaslIdentity")
+            .field("mechanism", &self.mechanism)
+            .field("user", &self.user)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests;
+
+pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
+    let Some(setting) = layers.given(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
+    let refuse = |why: String| ConfigError::refused(JAAS_FILE, Some(setting), why);
+    let text = std::fs::read_to_string(&setting.value)
+        .map_err(|error| refuse(format!("cannot be read: {error}")))?;
+    LoginModules::parse_file(&text).map(JaasFile).map_err(|error| refuse(error.to_string()))
+}

@@ -1,0 +1,87 @@
+//! `KAFKA_SSL_KEYSTORE_FILENAME` and its siblings: variables of the `apache/kafka` image that name files of
+//! one directory. Stores are used where they are, passwords are what the other files hold.
+//!
+//! As in the image they count only where a listener speaks TLS, and before the settings that they stand for.
+
+use std::fs;
+use std::path::Path;
+
+use super::error::ConfigError;
+use super::settings::{Origin, Setting, Settings};
+
+/// Where the image has them mounted.
+pub(super) const DIRECTORY: &str = "/etc/kafka/secrets";
+
+const STORES: [(&str, &str); 2] = [
+    ("ssl.keystore.filename", "ssl.keystore.location"),
+    ("ssl.truststore.filename", "ssl.truststore.location"),
+];
+
+const PASSWORDS: [(&str, &str); 3] = [
+    ("ssl.keystore.credentials", "ssl.keystore.password"),
+    ("ssl.key.credentials", "ssl.key.password"),
+    ("ssl.truststore.credentials", "ssl.truststore.password"),
+];
+
+/// Puts the settings that they stand for in their place.
+///
+/// # Errors
+/// A file with a password that cannot be read.
+pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), ConfigError> {
+    let listeners = ["listeners", "advertised.listeners"].map(|key| settings.get(key));
+    if !listeners.into_iter().flatten().any(|given| given.value.contains("SSL")) {
+        return Ok(());
+    }
+    for (variable, key) in STORES {
+        if let Some(Setting { value, origin }) = take(settings, variable) {
+            let value = directory.join(value).display().to_string();
+            settings.insert(key.to_owned(), Setting { value, origin });
+        }
+    }
+    for (variable, key) in PASSWORDS {
+        if let Some(Setting { value, origin }) = take(settings, variable) {
+            let path = directory.join(value);
+            let password = fs::read_to_string(&path);
+            let password = password.map_err(|source| ConfigError::Unreadable { path, source })?;
+            let value = password.trim_end_matches(['\r', '\n']).to_owned();
+            settings.insert(key.to_owned(), Setting { value, origin });
+        }
+    }
+    Ok(())
+}
+
+/// What a variable says. In a file such a name means nothing.
+fn take(settings: &mut Settings, name: &str) -> Option<Setting> {
+    let is_variable = matches!(settings.get(name)?.origin, Origin::Env(_));
+    if is_variable { settings.remove(name) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env;
+
+    #[test]
+    fn files_of_the_image_become_locations_and_passwords() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("secret"), "pass word\n").unwrap();
+        let resolved = |listeners: &str, credentials: &str| {
+            let variables = [
+                ("KAFKA_LISTENERS", listeners),
+                ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.jks"),
+                ("KAFKA_SSL_KEYSTORE_CREDENTIALS", credentials),
+            ];
+            let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            let mut settings = env::read(variables).settings;
+            resolve(&mut settings, directory.path())?;
+            let value = |key: &str| settings.get(key).map(|setting| setting.value.clone());
+            Ok::<_, ConfigError>(["ssl.keystore.location", "ssl.keystore.password"].map(value))
+        };
+        let store = directory.path().join("kafka.jks").display().to_string();
+        let found = resolved("SSL://:9093", "secret").unwrap();
+        assert_eq!(found, [Some(store), Some("pass word".to_owned())]);
+        assert_eq!(resolved("PLAINTEXT://:9092", "missing").unwrap(), [None, None]);
+        let missing = resolved("SSL://:9093", "missing").unwrap_err().to_string();
+        assert!(missing.contains("/missing: No such file"), "{missing}");
+    }
+}

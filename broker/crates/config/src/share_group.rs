@@ -1,0 +1,211 @@
+//! A share group's settings for its records: its own, else the broker's defaults. Those for its members are in
+//! `group/settings.rs`.
+
+use controller::MetadataImage;
+use controller::image::configs::{ConfigResource, ConfigResourceType};
+use controller::image::features::SHARE_VERSION;
+
+use super::BrokerConfig;
+use super::log_config::default_value;
+use super::table::{self, Scope};
+use super::value::{self, Value};
+
+/// Where a group begins in a partition that it has never been in (`share.auto.offset.reset`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetReset {
+    Latest,
+    Earliest,
+    /// With what is not older than so many milliseconds.
+    ByDuration(i64),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareGroupConfig {
+    pub offset_reset: OffsetReset,
+    /// `share.isolation.level`: whether only records of committed transactions are delivered.
+    pub is_committed: bool,
+    pub partition: Settings,
+    /// `errors.deadletterqueue.topic.name`, if it is set.
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`
+    pub copies_dead_letters: bool,
+}
+
+/// The level of `share.version` from which on there are dead-letter topics (KIP-1191).
+const DEAD_LETTERS: i16 = 2;
+
+impl BrokerConfig {
+    /// The settings of a group. One that is not valid counts as not set: it was checked when it was made,
+    /// perhaps by another release. The broker's bounds may have moved since then, and hold.
+    pub fn share_group(&self, image: &MetadataImage, group: &str) -> ShareGroupConfig {
+        let own = image.configs.of(&ConfigResource::new(ConfigResourceType::Group, group));
+        let value = |name: &str| {
+            let key = table::find(Scope::Group, name)?;
+            let given = own.and_then(|own| own.get(name));
+            match given.and_then(|text| value::parse(key, name, text).ok()) {
+                Some(Value::Number(number)) => {
+                    let (min, max) = self.group_range(name);
+                    let number = number.min(max.unwrap_or(i64::MAX));
+                    Some(Value::Number(number.max(min.unwrap_or(i64::MIN))))
+                }
+                given => given.or_else(|| default_value(self.layers(), key)),
+            }
+        };
+        let number = |name| match value(name) {
+            Some(Value::Number(number)) => number,
+            _ => 0,
+        };
+        let flag = |name| matches!(value(name), Some(Value::Boolean(true)));
+        let text = |name| match value(name) {
+            Some(Value::Text(text)) => text,
+            _ => String::new(),
+        };
+        let has_dead_letters = image.features.level(SHARE_VERSION) >= DEAD_LETTERS;
+        let dead_letter_topic = Some(text("errors.deadletterqueue.topic.name"))
+            .filter(|name| has_dead_letters && !name.is_empty());
+        ShareGroupConfig {
+            offset_reset: offset_reset(&text("share.auto.offset.reset")),
+            is_committed: text("share.isolation.level") == "read_committed",
+            partition: Settings {
+                deliveries_max: i16::try_from(number("share.delivery.count.limit"))
+                    .unwrap_or(i16::MAX),
+                lock_ms: number("share.record.lock.duration.ms"),
+                open_max: number("share.partition.max.record.locks"),
+                renews: flag("share.renew.acknowledge.enable"),
+                backoff_ms: number("barnabas.share.retry.backoff.ms"),
+                backoff_max_ms: number("barnabas.share.retry.backoff.max.ms"),
+                has_dead_letters: dead_letter_topic.is_some(),
+            },
+            dead_letter_topic,
+            copies_dead_letters: flag("errors.deadletterqueue.copy.record.enable"),
+        }
+    }
+}
+
+fn offset_reset(text: &str) -> OffsetReset {
+    match text.strip_prefix("by_duration:").map(value::duration_ms) {
+        Some(Some(ago_ms)) => OffsetReset::ByDuration(ago_ms),
+        _ if text == "earliest" => OffsetReset::Earliest,
+        _ => OffsetReset::Latest,
+    }
+}
+
+/// The group's settings, as far as they matter here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Settings {
+    /// `share.delivery.count.limit`
+    pub deliveries_max: i16,
+    /// `share.record.lock.duration.ms`
+    pub lock_ms: i64,
+    /// `share.partition.max.record.locks`: records that are neither done with nor new.
+    pub open_max: i64,
+    /// `share.renew.acknowledge.enable`
+    pub renews: bool,
+    /// `barnabas.share.retry.backoff.ms`: the pause before a released record comes again, doubled each time.
+    pub backoff_ms: i64,
+    /// `barnabas.share.retry.backoff.max.ms`
+    pub backoff_max_ms: i64,
+    /// What is given up goes into the group's dead-letter topic.
+    pub has_dead_letters: bool,
+}
+
+impl Settings {
+    /// Whether a record has an answer to itself at this delivery.
+    pub fn goes_alone(&self, delivery: i16) -> bool {
+        self.deliveries_max > 2 && delivery >= self.deliveries_max
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller::{LogPosition, MetadataImage, MetadataRecord};
+
+    use super::*;
+    use crate::Sources;
+
+    fn broker(overrides: &[&str]) -> BrokerConfig {
+        let overrides = overrides.iter().map(ToString::to_string).collect();
+        BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
+    }
+
+    /// What a cluster with dead letters has agreed on, and these settings of a group.
+    fn image(group: &str, own: &[(&str, &str)]) -> MetadataImage {
+        let resource = ConfigResource::new(ConfigResourceType::Group, group);
+        let set = |(name, value): &(&str, &str)| MetadataRecord::Config {
+            resource: resource.clone(),
+            name: (*name).into(),
+            value: Some((*value).into()),
+        };
+        let level = MetadataRecord::FeatureLevel { name: SHARE_VERSION.into(), level: 2 };
+        let records: Vec<_> = std::iter::once(level).chain(own.iter().map(set)).collect();
+        controller::apply(&MetadataImage::default(), LogPosition::default(), &records).unwrap()
+    }
+
+    #[test]
+    fn a_group_does_as_it_says_or_as_the_broker_does() {
+        let config = broker(&[
+            "group.share.delivery.count.limit=7",
+            "group.share.partition.max.record.locks=300",
+            "group.share.record.lock.duration.ms=17000",
+        ]);
+        let plain = config.share_group(&MetadataImage::default(), "g");
+        let Settings { deliveries_max, open_max, lock_ms, renews, .. } = plain.partition;
+        assert_eq!((deliveries_max, open_max, lock_ms, renews), (7, 300, 17_000, true));
+        assert_eq!((plain.offset_reset, plain.is_committed), (OffsetReset::Latest, false));
+
+        let mut image = image(
+            "g",
+            &[
+                ("share.delivery.count.limit", "3"),
+                ("share.auto.offset.reset", "by_duration:PT1H"),
+                ("share.isolation.level", "read_committed"),
+                ("barnabas.share.retry.backoff.ms", "250"),
+                ("errors.deadletterqueue.topic.name", "dlq.g"),
+            ],
+        );
+        let own = config.share_group(&image, "g");
+        assert_eq!((own.partition.deliveries_max, own.partition.backoff_ms), (3, 250));
+        assert_eq!(
+            (own.offset_reset, own.is_committed),
+            (OffsetReset::ByDuration(3_600_000), true)
+        );
+        assert!(own.partition.has_dead_letters);
+        assert_eq!(config.share_group(&image, "h"), plain);
+
+        // Not every broker of the cluster knows dead letters.
+        let level = MetadataRecord::FeatureLevel { name: SHARE_VERSION.into(), level: 1 };
+        image = controller::apply(&image, LogPosition::default(), &[level]).unwrap();
+        assert!(!config.share_group(&image, "g").partition.has_dead_letters);
+    }
+
+    #[test]
+    fn the_bounds_of_the_broker_hold_for_what_a_group_has_set_before() {
+        let image = |deliveries, locks, lock_ms| {
+            image(
+                "g",
+                &[
+                    ("share.delivery.count.limit", deliveries),
+                    ("share.partition.max.record.locks", locks),
+                    ("share.record.lock.duration.ms", lock_ms),
+                ],
+            )
+        };
+        let of_group = |config: &BrokerConfig, image: &MetadataImage| {
+            let Settings { deliveries_max, open_max, lock_ms, .. } =
+                config.share_group(image, "g").partition;
+            (deliveries_max, open_max, lock_ms)
+        };
+        let low = broker(&[
+            "group.share.max.delivery.count.limit=6",
+            "group.share.max.partition.max.record.locks=2100",
+            "group.share.max.record.lock.duration.ms=40000",
+        ]);
+        assert_eq!(of_group(&low, &image("9", "4000", "60000")), (6, 2_100, 40_000));
+        let high = broker(&[
+            "group.share.min.delivery.count.limit=4",
+            "group.share.min.partition.max.record.locks=500",
+            "group.share.min.record.lock.duration.ms=20000",
+        ]);
+        assert_eq!(of_group(&high, &image("2", "100", "15000")), (4, 500, 20_000));
+    }
+}

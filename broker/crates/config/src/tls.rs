@@ -1,0 +1,173 @@
+//! What the `ssl.*` keys say for one listener: `listener.name.L.ssl.KEY` before `ssl.KEY`.
+//!
+//! Nothing is read from files here. Kafka's rules for which keys go together are checked; which format a
+//! store has is not asked for, as its bytes say it (`ssl.keystore.type` says JKS over most PKCS#12 files).
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::SecurityProtocol;
+use super::error::ConfigError;
+use super::listener_keys::ListenerKeys;
+use super::settings::Layers;
+use crate::secret::Secret;
+
+/// The TLS settings of one listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsConfig {
+    /// The listener's name, for those who read errors.
+    pub listener: String,
+    /// Who we are. None: no certificate, which only a client can do without.
+    pub keystore: Option<StoreConfig>,
+    /// Whom we believe. None: whom this machine believes.
+    pub truststore: Option<StoreConfig>,
+    pub client_auth: ClientAuth,
+    /// Java's names: `TLSv1.2`, `TLSv1.3`.
+    pub enabled_protocols: Vec<String>,
+    /// Java's names. Empty: all that are there.
+    pub cipher_suites: Vec<String>,
+    /// Whether a server's certificate must name the host that we connect to
+    /// (`ssl.endpoint.identification.algorithm`).
+    pub identifies_endpoints: bool,
+    pub principal_mapping_rules: String,
+    /// Whether a new certificate may have another name without a restart (`ssl.allow.dn.changes`), and lack
+    /// alternative names of the old one (`ssl.allow.san.changes`).
+    pub allows_dn_changes: bool,
+    pub allows_san_changes: bool,
+}
+
+/// Keys or certificates, and what opens them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreConfig {
+    pub place: StorePlace,
+    /// Of the whole store.
+    pub password: Option<Secret>,
+    /// Of the private key, where it has one of its own.
+    pub key_password: Option<Secret>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StorePlace {
+    File(PathBuf),
+    /// PEM text in the setting of this name.
+    Text {
+        key: String,
+        pem: Secret,
+    },
+}
+
+/// Whether clients show a certificate (`ssl.client.auth`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientAuth {
+    None,
+    /// They do where there is no SASL, and this listener has it.
+    OnlyOfSsl,
+    /// Who has none is let in, as `User:ANONYMOUS`.
+    Requested,
+    Required,
+}
+
+impl TlsConfig {
+    /// What is honoured in another way than somebody may think.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (listener, prefix) = (&self.listener, self.listener.to_lowercase());
+        (self.client_auth == ClientAuth::OnlyOfSsl).then(|| {
+            format!(
+                "ssl.client.auth applies only to SSL listeners, not to {listener}, whose clients log in by \
+                 SASL; to have them show a certificate too set listener.name.{prefix}.ssl.client.auth"
+            )
+        })
+    }
+}
+
+impl fmt::Display for StoreConfig {
+    /// Where it is, for those who read errors.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.place {
+            StorePlace::File(path) => path.display().fmt(f),
+            StorePlace::Text { key, .. } => f.write_str(key),
+        }
+    }
+}
+
+impl TlsConfig {
+    /// # Errors
+    /// Keys that contradict each other.
+    pub(super) fn of(
+        layers: &Layers,
+        listener: &str,
+        protocol: SecurityProtocol,
+    ) -> Result<Self, ConfigError> {
+        let keys = ListenerKeys { layers, listener, mechanism: None };
+        Ok(Self {
+            listener: listener.to_owned(),
+            keystore: keys.keystore()?,
+            truststore: keys.truststore()?,
+            client_auth: keys.client_auth(protocol)?,
+            enabled_protocols: keys.list("ssl.enabled.protocols")?,
+            cipher_suites: keys.list("ssl.cipher.suites")?,
+            identifies_endpoints: keys.text("ssl.endpoint.identification.algorithm")?.is_some(),
+            principal_mapping_rules: keys.text("ssl.principal.mapping.rules")?.unwrap_or_default(),
+            allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
+            allows_san_changes: keys.flag("ssl.allow.san.changes")?,
+        })
+    }
+}
+
+impl ListenerKeys<'_> {
+    /// On a SASL_SSL listener only its own key counts, as in Kafka: what is meant for SSL listeners would
+    /// keep out clients that log in by SASL.
+    fn client_auth(&self, protocol: SecurityProtocol) -> Result<ClientAuth, ConfigError> {
+        const KEY: &str = "ssl.client.auth";
+        let is_general = self.name_of(KEY) == KEY;
+        Ok(match self.text(KEY)?.as_deref() {
+            Some("required" | "requested") if protocol.has_sasl() && is_general => {
+                ClientAuth::OnlyOfSsl
+            }
+            Some("required") => ClientAuth::Required,
+            Some("requested") => ClientAuth::Requested,
+            _ => ClientAuth::None,
+        })
+    }
+
+    fn keystore(&self) -> Result<Option<StoreConfig>, ConfigError> {
+        let key_password = self.secret("ssl.key.password")?;
+        let password = self.secret("ssl.keystore.password")?;
+        let (key, chain) =
+            (self.secret("ssl.keystore.key")?, self.secret("ssl.keystore.certificate.chain")?);
+        let place = match (key, chain) {
+            (Some(key), Some(chain)) => {
+                let pem = Secret(format!("{}\n{}", key.0, chain.0));
+                StorePlace::Text { key: self.name_of("ssl.keystore.key"), pem }
+            }
+            (Some(_), None) => {
+                let why = "the certificate to it is missing; give ssl.keystore.certificate.chain";
+                return Err(self.refused("ssl.keystore.key", why));
+            }
+            (None, Some(_)) => {
+                let why = "the private key to it is missing; give ssl.keystore.key";
+                return Err(self.refused("ssl.keystore.certificate.chain", why));
+            }
+            (None, None) => match self.text("ssl.keystore.location")? {
+                Some(path) => StorePlace::File(path.into()),
+                None => return Ok(None),
+            },
+        };
+        Ok(Some(StoreConfig { place, password, key_password }))
+    }
+
+    fn truststore(&self) -> Result<Option<StoreConfig>, ConfigError> {
+        const TEXT: &str = "ssl.truststore.certificates";
+        let place = match (self.secret(TEXT)?, self.text("ssl.truststore.location")?) {
+            (Some(pem), None) => StorePlace::Text { key: self.name_of(TEXT), pem },
+            (None, Some(path)) => StorePlace::File(path.into()),
+            (None, None) => return Ok(None),
+            (Some(_), Some(_)) => {
+                let why = "ssl.truststore.location is there too; give one of them";
+                return Err(self.refused(TEXT, why));
+            }
+        };
+        let password = self.secret("ssl.truststore.password")?;
+        Ok(Some(StoreConfig { place, password, key_password: None }))
+    }
+}

@@ -1,0 +1,117 @@
+//! Writing a record by hand, in the form in which `barnabas consume -o json` shows one.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::http::StatusCode;
+use broker_client::admin::records::JsonRecord;
+use broker_client::cluster::{Cluster, To, check};
+use broker_client::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
+use broker_common::clock::Clock;
+use broker_security::Operation;
+use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
+use protocol_codec::records::Compression;
+use serde::{Deserialize as _, Serialize};
+use serde_json::Value;
+
+use super::ApiError;
+use crate::Site;
+use crate::limits;
+use crate::limits::{BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
+use crate::visitor::{Editor, Visitor};
+
+/// For how long it is tried.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Serialize)]
+pub(super) struct Written {
+    partition: i32,
+    offset: Option<i64>,
+}
+
+/// # Errors
+/// It is no record, or one whose bytes a schema would have to make.
+fn read(said: &Value) -> Result<JsonRecord<'_>, String> {
+    let record = JsonRecord::deserialize(said).map_err(|error| error.to_string())?;
+    if record.key_schema.is_some() || record.value_schema.is_some() {
+        return Err("key_schema and value_schema: what has a schema is written by \
+                    barnabas produce TOPIC --from-json --registry URL"
+            .to_owned());
+    }
+    Ok(record)
+}
+
+/// Fails unless the topic exists and the user has the Write permission on it.
+async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiError> {
+    let request = metadata::Request {
+        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let described = cluster.ask(To::Any, &request).await?.topics.pop().unwrap_or_default();
+    check(described.error_code, None).map_err(|error| error.about(&format!("topic {topic}")))?;
+    if described.topic_authorized_operations & (1 << Operation::Write.code()) == 0 {
+        let message = format!("the user does not have the Write permission on topic {topic}");
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+    }
+    Ok(())
+}
+
+pub(super) async fn write(
+    State(site): State<Site>,
+    Editor(cluster): Editor,
+    Visitor { user, .. }: Visitor,
+    Path(topic): Path<String>,
+    request: Request,
+) -> Result<Json<Written>, ApiError> {
+    let bytes = limits::body_bytes(&request, RECORD_BODY_BYTES_MAX)?;
+    let _permit = if bytes > BODY_BYTES_MAX {
+        authorize_large_body(&cluster, &topic).await?;
+        Some(site.limits.large_bodies.acquire(&user.unwrap_or_default(), bytes)?)
+    } else {
+        None
+    };
+    let request = limits::read_body(request, bytes).await?;
+    let Json(said) = Json::<Value>::from_request(request, &())
+        .await
+        .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
+    let wanted = read(&said).map_err(ApiError::bad)?;
+    let record = ProducerRecord {
+        partition: wanted.partition,
+        timestamp_ms: wanted.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
+        key: wanted.key.as_ref().map(|key| &*key.0),
+        value: wanted.value.as_ref().map(|value| &*value.0),
+        headers: &wanted.headers(),
+    };
+    let config = ProducerConfig {
+        acks: Acks::All,
+        compression: Compression::None,
+        compression_level: None,
+        patience: PATIENCE,
+    };
+    let refused = |error: ProduceError| match error {
+        ProduceError::Cluster(error) | ProduceError::Partition { error, .. } => error.into(),
+        ProduceError::Build(error) => ApiError::bad(error.to_string()),
+    };
+    let mut producer = Producer::open(&cluster, &topic, config).await?;
+    producer.send(&record).await.map_err(refused)?;
+    let written = producer.finish().await.map_err(refused)?;
+    let one = written.first().ok_or_else(|| ApiError::bad("nothing was written"))?;
+    Ok(Json(Written { partition: one.partition, offset: one.last_batch }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_a_schema_would_have_to_write_is_refused() {
+        let why = read(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
+        assert!(why.contains("--registry"), "{why}");
+        assert_eq!(read(&json!({"value": "seven", "value_schema": null})).unwrap().key, None);
+    }
+}

@@ -1,0 +1,119 @@
+//! HTTPS: the TLS of Kafka's listeners below HTTP, with the keys and certificates that the `ssl.*` settings name.
+//!
+//! Who types an address without `https://` is sent on to the encrypted one.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::Router;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse as _, Response};
+use broker_security::tls::ServerTls;
+use broker_transport::strangers::Patience;
+use broker_transport::tls::TlsStream;
+use broker_transport::tls::handshake::{HandshakeError, Handshakes};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+/// The first byte of every TLS connection. No request begins with it.
+const HANDSHAKE: u8 = 22;
+
+/// Where connections of an HTTPS listener come in.
+#[derive(Debug)]
+pub(super) struct Door {
+    tls: Arc<ServerTls>,
+    handshakes: Handshakes,
+}
+
+pub(super) enum Opened {
+    Encrypted(Encrypted),
+    Plain(TcpStream),
+}
+
+/// An encrypted connection as HTTP writes to it.
+pub(super) struct Encrypted(Box<TlsStream>);
+
+impl Door {
+    pub(super) fn new(tls: Arc<ServerTls>) -> Self {
+        Self { tls, handshakes: Handshakes::default() }
+    }
+
+    /// Lets a browser in that has ten seconds for what it has to say.
+    pub(super) async fn open(&self, stream: TcpStream) -> Result<Opened, HandshakeError> {
+        let mut patience = Patience::default();
+        let mut first = [HANDSHAKE];
+        patience.wait_for(stream.peek(&mut first)).await.ok_or(HandshakeError::Late)??;
+        if first != [HANDSHAKE] {
+            return Ok(Opened::Plain(stream));
+        }
+        let config = || self.tls.config();
+        let accepted = TlsStream::accept(stream, config, &self.handshakes, &mut patience).await?;
+        Ok(Opened::Encrypted(Encrypted(Box::new(accepted))))
+    }
+}
+
+/// Answers every request with the same address behind `https://`.
+pub(super) fn sent_on() -> Router {
+    Router::new().fallback(async |uri: Uri, headers: HeaderMap| -> Response {
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let Some(host) = host else { return StatusCode::BAD_REQUEST.into_response() };
+        let place = uri.path_and_query().map_or("/", |place| place.as_str());
+        let headers = [
+            (header::LOCATION, format!("https://{host}{place}")),
+            (header::CONNECTION, "close".to_owned()),
+        ];
+        (StatusCode::TEMPORARY_REDIRECT, headers, "only https:// here\n").into_response()
+    })
+}
+
+impl Encrypted {
+    /// Waits until the socket has all that is encrypted.
+    fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.0.flush()? {
+            ready!(self.0.socket().poll_write_ready(cx))?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for Encrypted {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.get_mut().0.poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Encrypted {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        ready!(this.poll_sent(cx))?;
+        Poll::Ready(this.0.send(|plain| {
+            let fitting = data.len().min(plain.len());
+            let (into, from) = (plain.get_mut(..fitting), data.get(..fitting));
+            if let (Some(into), Some(from)) = (into, from) {
+                into.copy_from_slice(from);
+            }
+            Ok(fitting)
+        }))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().poll_sent(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        ready!(this.poll_sent(cx))?;
+        this.0.say_goodbye();
+        this.poll_sent(cx)
+    }
+}

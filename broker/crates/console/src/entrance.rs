@@ -1,0 +1,218 @@
+//! How whoever uses the page gets in at this node's own Kafka listener: the page has no powers that he has not.
+//!
+//! Where no listener asks for a proof, neither does the page. Where one does, the page asks for a password, though
+//! another may be open: that one is for a network of its own, and the page may be reached from elsewhere.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
+use broker_client::{ClientConfig, Security};
+use broker_common::address::Address;
+use broker_common::blocking;
+use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::tls::{ClientAuth, TlsConfig};
+use broker_config::{BrokerConfig, Endpoint, SaslIdentity, SecurityProtocol};
+use broker_security::tls::{ClientTls, TlsError};
+use broker_server::broker::Broker;
+use controller::image::MetadataImage;
+
+/// Where the page gets in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Entrance {
+    /// At this listener, without a word.
+    Open(Endpoint),
+    /// At this listener, with user and password.
+    Login(Endpoint),
+    /// At this listener, with a token of an identity provider.
+    Token(Endpoint),
+    /// Everywhere a certificate is asked for.
+    Closed,
+}
+
+/// Why there is no way in.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoEntrance {
+    #[error("this node does not serve clients yet")]
+    NotServing,
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
+
+/// Mechanisms by which a user and a password are enough, the best first.
+const BY_PASSWORD: [SaslMechanism; 3] =
+    [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain];
+
+impl Entrance {
+    pub(super) fn of(config: &BrokerConfig) -> Self {
+        let listeners = &config.listeners;
+        // By this one other brokers are reached too.
+        let is_best = |endpoint: &&Endpoint| endpoint.name == listeners.inter_broker;
+        let best = listeners.bound.iter().filter(is_best);
+        let others = listeners.bound.iter().filter(|endpoint| !is_best(endpoint));
+        let bound: Vec<&Endpoint> = best.chain(others).collect();
+        let takes_password = |endpoint: &&&Endpoint| !mechanisms(config, &endpoint.name).is_empty();
+        if let Some(endpoint) = bound.iter().find(takes_password) {
+            return Self::Login((*endpoint).clone());
+        }
+        let takes_token =
+            |endpoint: &&&Endpoint| has(config, &endpoint.name, SaslMechanism::OauthBearer);
+        if let Some(endpoint) = bound.iter().find(takes_token) {
+            return Self::Token((*endpoint).clone());
+        }
+        match bound.first() {
+            Some(first) if bound.iter().all(|one| is_open(config, &one.name)) => {
+                Self::Open((*first).clone())
+            }
+            _ => Self::Closed,
+        }
+    }
+}
+
+fn is_open(config: &BrokerConfig, listener: &str) -> bool {
+    let wants_certificate =
+        || config.tls(listener).map_or(true, |tls| tls.client_auth == ClientAuth::Required);
+    match config.listeners.protocol(listener) {
+        SecurityProtocol::Plaintext => true,
+        SecurityProtocol::Ssl => !wants_certificate(),
+        SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => false,
+    }
+}
+
+fn mechanisms(config: &BrokerConfig, listener: &str) -> Vec<SaslMechanism> {
+    BY_PASSWORD.into_iter().filter(|wanted| has(config, listener, *wanted)).collect()
+}
+
+fn has(config: &BrokerConfig, listener: &str, wanted: SaslMechanism) -> bool {
+    let sasl = config.sasl.listener(listener);
+    sasl.is_some_and(|sasl| sasl.mechanisms.iter().any(|one| one.mechanism == wanted))
+}
+
+/// By which mechanism a user logs in at a listener: one for which he has a password in the metadata, or the last
+/// one, whose passwords may stand elsewhere.
+pub(super) fn mechanism(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    listener: &str,
+    user: &str,
+) -> Option<SaslMechanism> {
+    let has = |wanted: &SaslMechanism| {
+        let number = match wanted {
+            SaslMechanism::ScramSha256 => 1,
+            SaslMechanism::ScramSha512 => 2,
+            SaslMechanism::Plain | SaslMechanism::OauthBearer => return false,
+        };
+        image.scram.of_user(user).any(|credential| credential.mechanism == number)
+    };
+    let enabled = mechanisms(config, listener);
+    enabled.iter().copied().find(has).or(enabled.last().copied())
+}
+
+/// Connects to the cluster by this node's own listener. `reached_at` is the address at which the browser has reached
+/// this node: who comes from elsewhere finds only listeners that he could reach himself.
+pub(super) async fn enter(
+    broker: &Broker,
+    listener: &Endpoint,
+    reached_at: IpAddr,
+    login: Option<SaslIdentity>,
+    client: ClientConfig,
+) -> Result<Cluster, NoEntrance> {
+    let advertised = broker.endpoint(broker.node_id(), &listener.name);
+    let advertised = advertised.ok_or(NoEntrance::NotServing)?;
+    let port = u16::try_from(advertised.port).unwrap_or_default();
+    let advertised = Address::new(&*advertised.host, port);
+    let bound_port = if listener.port == 0 { port } else { listener.port };
+    let here = Address::new(host(listener, reached_at), bound_port);
+    let config = broker.config().clone();
+    let tls = if config.listeners.protocol(&listener.name).has_tls() {
+        Some(config.tls(&listener.name).map_err(TlsError::from)?)
+    } else {
+        None
+    };
+    let is_alone = is_alone(broker);
+    let (address, route) = match &tls {
+        // Other brokers are sent the password too: they show a certificate for the name that they advertise, and so
+        // does this one.
+        Some(_) if !is_alone => (advertised, Route::Advertised),
+        _ => (here.clone(), Route::Mapped([(advertised, here)].into())),
+    };
+    let tls = tls.map(|settings| blocking::allow(|| connects(settings, is_alone))).transpose()?;
+    let security = Security { tls: tls.map(Into::into), ..Security::default() };
+    security.sasl.store(login.map(Into::into));
+    Ok(Cluster::connect(&[Seed { address, security }], route, client).await?)
+}
+
+/// Whether nobody but this node answers for the cluster.
+pub(super) fn is_alone(broker: &Broker) -> bool {
+    broker.image().brokers.iter().count() == 1
+}
+
+/// The node's own certificate would make the visitor the node. Where it is alone nobody but itself answers, and it
+/// need not convince itself.
+fn connects(settings: TlsConfig, is_alone: bool) -> Result<ClientTls, TlsError> {
+    let settings = TlsConfig { keystore: None, ..settings };
+    if is_alone { ClientTls::of_anybody(&settings) } else { ClientTls::open(&settings) }
+}
+
+fn host(listener: &Endpoint, reached_at: IpAddr) -> String {
+    let is_any = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
+    match reached_at {
+        // Who is on this machine reaches all its addresses.
+        local if local.is_loopback() && !is_any => listener.host.clone(),
+        local if local.is_loopback() => Ipv4Addr::LOCALHOST.to_string(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use broker_config::Sources;
+
+    fn entrance(given: &[&str]) -> String {
+        let overrides = given.iter().map(|one| (*one).to_owned()).collect();
+        let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+        match Entrance::of(&config.config) {
+            Entrance::Open(endpoint) => format!("open {}", endpoint.name),
+            Entrance::Login(endpoint) => format!("login {}", endpoint.name),
+            Entrance::Token(endpoint) => format!("token {}", endpoint.name),
+            Entrance::Closed => "closed".to_owned(),
+        }
+    }
+
+    #[test]
+    fn one_listener_that_asks_for_a_proof_is_enough() {
+        const MAP: &str = "listener.security.protocol.map=IN:PLAINTEXT,OUT:SASL_PLAINTEXT";
+        const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-512";
+        const BOTH: &str = "listeners=IN://:9092,OUT://:9093";
+        const WITHIN: &str = "inter.broker.listener.name=IN";
+        assert_eq!(entrance(&[]), "open PLAINTEXT");
+        assert_eq!(
+            entrance(&["listeners=SSL://:9092", "security.inter.broker.protocol=SSL"]),
+            "open SSL"
+        );
+        let certified = [
+            "listeners=SSL://:9092",
+            "security.inter.broker.protocol=SSL",
+            "ssl.client.auth=required",
+        ];
+        assert_eq!(entrance(&certified), "closed");
+        assert_eq!(entrance(&[MAP, BOTH, WITHIN, SCRAM]), "login OUT");
+        const TOKENS: &str = "sasl.enabled.mechanisms=OAUTHBEARER";
+        const UNSIGNED: &str = "listener.name.out.oauthbearer.sasl.jaas.config=\
+            org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+            unsecuredLoginStringClaim_sub=\"x\";";
+        assert_eq!(entrance(&[MAP, BOTH, WITHIN, TOKENS, UNSIGNED]), "token OUT");
+    }
+
+    #[test]
+    fn the_page_reaches_no_further_than_its_visitor() {
+        let at = |listener: &str, reached_at: &str| {
+            host(&Endpoint::parse(listener).unwrap(), reached_at.parse().unwrap())
+        };
+        assert_eq!(at("PLAINTEXT://:9092", "127.0.0.1"), "127.0.0.1");
+        assert_eq!(at("PLAINTEXT://10.0.0.1:9092", "::1"), "10.0.0.1");
+        assert_eq!(at("PLAINTEXT://localhost:9092", "10.0.0.1"), "10.0.0.1");
+    }
+}

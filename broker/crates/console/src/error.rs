@@ -1,0 +1,86 @@
+//! Why there is no answer, in a sentence for whoever looks at the page, and in JSON for programs.
+
+use axum::Json;
+use axum::body::to_bytes;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use broker_client::cluster::ClusterError;
+use broker_common::logging::truncated;
+use protocol_codec::ErrorCode;
+use serde_json::json;
+
+/// What axum itself says of a request that it cannot read is never longer.
+const SENTENCE_BYTES_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(super) struct ApiError {
+    status: StatusCode,
+    message: String,
+}
+
+impl ApiError {
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: truncated(message.into()) }
+    }
+
+    pub(super) fn missing(what: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, what)
+    }
+
+    pub(super) fn bad(why: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, why)
+    }
+}
+
+impl From<ClusterError> for ApiError {
+    /// 502 and 503 say that the same may succeed later: the page tries again by itself.
+    fn from(error: ClusterError) -> Self {
+        let status = match &error {
+            ClusterError::NoSuchBroker(_) => StatusCode::NOT_FOUND,
+            ClusterError::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
+            ClusterError::NobodyAnswers(_) | ClusterError::Call(_) => StatusCode::BAD_GATEWAY,
+            ClusterError::Refused { code, .. } => of_code(*code),
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+fn of_code(code: ErrorCode) -> StatusCode {
+    match code {
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => StatusCode::FORBIDDEN,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => StatusCode::NOT_FOUND,
+        code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.status, Json(json!({ "error": self.message }))).into_response()
+    }
+}
+
+/// Puts into the same form what was refused before anybody of ours has seen it.
+pub(super) async fn in_json(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    let status = response.status();
+    if is_json || !(status.is_client_error() || status.is_server_error()) {
+        return response;
+    }
+    let (mut parts, body) = response.into_parts();
+    let said = to_bytes(body, SENTENCE_BYTES_MAX).await.unwrap_or_default();
+    let message = match &*String::from_utf8_lossy(&said) {
+        "" => status.canonical_reason().unwrap_or("it was refused").to_owned(),
+        said => said.to_owned(),
+    };
+    let mut response = ApiError::new(status, message).into_response();
+    for about_body in [header::CONTENT_TYPE, header::CONTENT_LENGTH] {
+        parts.headers.remove(about_body);
+    }
+    response.headers_mut().extend(parts.headers);
+    response
+}

@@ -1,0 +1,140 @@
+//! Limits on request bodies, and on the requests that one user has in progress.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
+use broker_common::fair_pool::{Charge, FairPool};
+use hyper::body::Body as _;
+
+use super::connections::CONNECTIONS_MAX;
+use super::error::ApiError;
+
+/// The largest body of an ordinary request. A large JWT or a PEM keystore fits.
+pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
+
+/// The largest body that writes a record. A record of 20 MB fits as JSON.
+pub(super) const RECORD_BODY_BYTES_MAX: usize = 32 << 20;
+
+/// The limit for all bodies that exceed [`BODY_BYTES_MAX`] together.
+const LARGE_BODIES_BYTES_MAX: usize = 2 * RECORD_BODY_BYTES_MAX;
+
+/// A JSON value of a few bytes takes hundreds of bytes once it is parsed, so the size of a body does not bound memory.
+const JSON_VALUES_MAX: usize = 2000;
+
+/// The resources that console users share.
+#[derive(Debug)]
+pub(super) struct Limits {
+    /// Counts requests. A request in progress keeps its connection, so one user must not have all of them.
+    pub(super) requests: Pool,
+    /// Counts bytes.
+    pub(super) large_bodies: Pool,
+}
+
+/// One resource, shared fairly between user names.
+#[derive(Debug)]
+pub(super) struct Pool {
+    unit: &'static str,
+    shares: FairPool<String>,
+}
+
+impl Limits {
+    pub(super) fn new() -> Self {
+        let pool = |unit, limit| Pool { unit, shares: FairPool::new(limit) };
+        Self {
+            requests: pool("requests", CONNECTIONS_MAX),
+            large_bodies: pool("bytes of large request bodies", LARGE_BODIES_BYTES_MAX),
+        }
+    }
+}
+
+impl Pool {
+    /// Takes `amount` units for `user`, or fails with status 429 if that exceeds the user's share.
+    pub(super) fn acquire(&self, user: &str, amount: usize) -> Result<Charge<String>, ApiError> {
+        self.shares.try_charge(user.to_owned(), amount).map_err(|exceeded| {
+            let message = format!(
+                "this user has {} {} in progress, and all users have {} of at most {}; retry later",
+                exceeded.held, self.unit, exceeded.total, exceeded.limit
+            );
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, message)
+        })
+    }
+}
+
+/// Middleware that applies [`read_body`] with the limit for ordinary requests.
+pub(super) async fn small_body(request: Request, next: Next) -> Result<Response, ApiError> {
+    Ok(next.run(read_body(request, BODY_BYTES_MAX).await?).await)
+}
+
+/// Returns the most bytes that the body can have: its `Content-Length`, or `bytes_max` if it is chunked.
+///
+/// Fails with status 413 if the `Content-Length` exceeds `bytes_max`.
+pub(super) fn body_bytes(request: &Request, bytes_max: usize) -> Result<usize, ApiError> {
+    let Some(length) = request.body().size_hint().exact() else { return Ok(bytes_max) };
+    let length = usize::try_from(length).ok().filter(|length| *length <= bytes_max);
+    length.ok_or_else(|| too_large(bytes_max, "bytes"))
+}
+
+/// Reads the body into memory. Fails with status 413 if it exceeds `bytes_max` or has too many JSON values.
+pub(super) async fn read_body(request: Request, bytes_max: usize) -> Result<Request, ApiError> {
+    let mut bytes = Vec::with_capacity(body_bytes(&request, bytes_max)?);
+    let (parts, mut body) = request.into_parts();
+    // `axum::body::to_bytes` keeps every chunk, which multiplies the memory for a body that is sent byte by byte.
+    while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+        let unreadable = |error| ApiError::bad(format!("cannot read the request body: {error}"));
+        let Ok(chunk) = frame.map_err(unreadable)?.into_data() else { continue };
+        if bytes.len() + chunk.len() > bytes_max {
+            return Err(too_large(bytes_max, "bytes"));
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    if nested_json_values(&bytes) > JSON_VALUES_MAX {
+        return Err(too_large(JSON_VALUES_MAX, "JSON values"));
+    }
+    Ok(Request::from_parts(parts, bytes.into()))
+}
+
+fn too_large(limit: usize, unit: &str) -> ApiError {
+    let message = format!(
+        "the request body has more than {limit} {unit}; use the barnabas command or a Kafka client instead"
+    );
+    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+}
+
+/// Returns an upper bound for the number of array elements and object members in `json`, without parsing it.
+fn nested_json_values(json: &[u8]) -> usize {
+    let (mut values, mut is_in_string) = (0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' | b',' if !is_in_string => values += 1,
+            _ => {}
+        }
+    }
+    values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_in_strings_is_not_counted() {
+        assert_eq!(nested_json_values(br#"{"a":[1,2],"b":"[{,\",,\\","c":{"d":0}}"#), 6);
+    }
+
+    #[test]
+    fn one_user_cannot_take_all_requests() {
+        let limits = Limits::new();
+        let permits: Vec<_> = std::iter::from_fn(|| limits.requests.acquire("a", 1).ok()).collect();
+        assert_eq!(permits.len(), CONNECTIONS_MAX * 3 / 4);
+        assert!(limits.requests.acquire("b", 1).is_ok());
+        drop(permits);
+        assert!(limits.requests.acquire("a", 1).is_ok());
+    }
+}

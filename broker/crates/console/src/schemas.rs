@@ -1,0 +1,110 @@
+//! Keys and values that were written with a schema, as JSON, where a registry is known (`barnabas.http.registry.url`).
+//!
+//! Nobody waits long for a registry that does not answer: what is not known in time is shown as it is, and perhaps as
+//! JSON the next time.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_client::admin::look::Part;
+use broker_client::registry::{Decoded, MAGIC, Registry};
+use broker_config::secret::Secret;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+/// How long whoever looks at records waits for their schemas.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// A schema that could not be had is asked for again after this time.
+const FAILURES_KEPT: Duration = Duration::from_secs(30);
+
+/// The memory for decoding one key or value. The lock on the registry allows only one at a time.
+const VALUE_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Debug)]
+pub(super) struct Schemas(Option<Arc<Mutex<Known>>>);
+
+#[derive(Debug)]
+struct Known {
+    registry: Registry,
+    /// True if a failure has been logged since `failures_since`. Producers choose the schema IDs, so only one is logged.
+    has_logged: bool,
+    failures_since: Instant,
+}
+
+/// What has become of a key or a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Read {
+    Json(Part),
+    /// It has a schema, and cannot be read: why.
+    Unreadable(String),
+    /// It has none, as far as is known.
+    Plain,
+}
+
+impl Schemas {
+    pub(super) fn new(registry: Option<&Secret>) -> Self {
+        let known = |url: &Secret| {
+            Arc::new(Mutex::new(Known {
+                registry: Registry::new(url.reveal(), VALUE_BYTES_MAX),
+                has_logged: false,
+                failures_since: Instant::now(),
+            }))
+        };
+        Self(registry.map(known))
+    }
+
+    pub(super) fn are_known(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Decodes whole keys or values and returns them in order. At most `json_bytes` of each JSON text are kept.
+    pub(super) async fn read(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<Read> {
+        let unknown = vec![Read::Plain; parts.len()];
+        let Some(known) = self.0.clone() else { return unknown };
+        if !parts.iter().any(|part| part.first() == Some(&MAGIC)) {
+            return unknown;
+        }
+        let deadline = Instant::now() + PATIENCE;
+        let work = tokio::task::spawn_blocking(move || {
+            let mut known = known.try_lock_until(deadline)?;
+            known.forget(Instant::now());
+            let read =
+                |part: &Bytes| (Instant::now() < deadline).then(|| known.read(part, json_bytes));
+            parts.iter().map(read).collect::<Option<Vec<Read>>>()
+        });
+        // After a timeout, the current schema is still fetched and cached for the next request.
+        match timeout(PATIENCE, work).await {
+            Ok(Ok(Some(read))) => read,
+            Ok(Ok(None) | Err(_)) | Err(_) => unknown,
+        }
+    }
+}
+
+impl Known {
+    fn forget(&mut self, now: Instant) {
+        if now.saturating_duration_since(self.failures_since) >= FAILURES_KEPT {
+            self.registry.forget_failures();
+            self.has_logged = false;
+            self.failures_since = now;
+        }
+    }
+
+    fn read(&mut self, part: &Bytes, json_bytes: usize) -> Read {
+        match self.registry.decode(part) {
+            Decoded::Json(json, _) => {
+                let json = json.as_bytes();
+                let beginning = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));
+                Read::Json(Part { beginning, size: json.len() })
+            }
+            Decoded::Plain => Read::Plain,
+            Decoded::Unreadable { reason, is_first } => {
+                if is_first && !std::mem::replace(&mut self.has_logged, true) {
+                    tracing::info!("The web console failed to decode a record: {reason}");
+                }
+                Read::Unreadable(reason)
+            }
+        }
+    }
+}

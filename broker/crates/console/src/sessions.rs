@@ -1,0 +1,90 @@
+//! Who is logged in at the page: each has connections of his own, on which Kafka's listener knows him.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use broker_client::cluster::Cluster;
+use broker_common::salt;
+use parking_lot::Mutex;
+
+const SESSIONS_MAX: usize = 200;
+
+/// A session ends when nothing was asked in it for so long.
+const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
+
+type BySecret = HashMap<String, (Instant, Session)>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Session {
+    pub(super) user: String,
+    pub(super) cluster: Cluster,
+    /// When it began there was one node, whose certificate nobody had to check.
+    pub(super) was_alone: bool,
+    /// What was shown at the login is good until then. None: for ever.
+    pub(super) ends_at: Option<Instant>,
+}
+
+/// The sessions, by the secret that a browser shows.
+#[derive(Debug, Default)]
+pub(super) struct Sessions(Mutex<BySecret>);
+
+impl Sessions {
+    /// Keeps a session and returns its secret. At the limit, the user with the most sessions loses one.
+    pub(super) fn begin(&self, session: Session, now: Instant) -> String {
+        let mut sessions = self.0.lock();
+        end_old(&mut sessions, now);
+        if sessions.len() >= SESSIONS_MAX {
+            let all = sessions.iter().map(|(secret, (used, one))| (&**secret, &*one.user, *used));
+            let oldest = oldest_of_largest_user(all).unwrap_or_default().to_owned();
+            sessions.remove(&oldest);
+        }
+        let secret = salt::random();
+        sessions.insert(secret.clone(), (now, session));
+        secret
+    }
+
+    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<Session> {
+        let mut sessions = self.0.lock();
+        end_old(&mut sessions, now);
+        let (used, session) = sessions.get_mut(secret)?;
+        *used = now;
+        Some(session.clone())
+    }
+
+    pub(super) fn end(&self, secret: &str) {
+        self.0.lock().remove(secret);
+    }
+}
+
+/// Takes the secret, user and last use of each session. Returns the secret of the least recently used session of the
+/// user with the most sessions, so that repeated logins of one user cannot log out the others.
+fn oldest_of_largest_user<'a>(
+    sessions: impl Iterator<Item = (&'a str, &'a str, Instant)> + Clone,
+) -> Option<&'a str> {
+    let all = sessions.clone();
+    let count = |user: &str| all.clone().filter(|(_, other, _)| *other == user).count();
+    let oldest = sessions.max_by_key(|(_, user, used)| (count(user), Reverse(*used)));
+    oldest.map(|(secret, _, _)| secret)
+}
+
+/// With a session end its connections, which would be made again for ever.
+fn end_old(sessions: &mut BySecret, now: Instant) {
+    sessions.retain(|_, (used, session)| {
+        let is_over = session.ends_at.is_some_and(|end| end <= now);
+        !is_over && now.saturating_duration_since(*used) < IDLE_MAX
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_user_with_the_most_sessions_loses_the_oldest() {
+        let start = Instant::now();
+        let sessions = [("1", "alice", 0), ("2", "bob", 2), ("3", "bob", 1)]
+            .map(|(secret, user, seconds)| (secret, user, start + Duration::from_secs(seconds)));
+        assert_eq!(oldest_of_largest_user(sessions.into_iter()), Some("3"));
+    }
+}

@@ -1,0 +1,295 @@
+//! Who asks the API, and what he asks with: a cluster as Kafka's listener shows it to him.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::extract::{FromRef, FromRequestParts};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
+use broker_client::ClientConfig;
+use broker_client::cluster::Cluster;
+use broker_common::logging::repeats;
+use broker_common::logging::repeats::Client;
+use broker_common::principal::Principal;
+use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::{BrokerConfig, OauthConfig, SaslIdentity};
+use broker_security::oauth::jws::Jws;
+use broker_server::broker::Broker;
+use broker_transport::budget::MemoryBudget;
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use tokio::time::sleep_until;
+
+use super::connections::Ends;
+use super::entrance::{self, Entrance, NoEntrance};
+use super::error::ApiError;
+use super::sessions::{Session, Sessions};
+
+/// Memory for answers that are being read for the page, all visitors together.
+const MEMORY: u64 = 64 << 20;
+
+/// A refused login is answered after so long, whoever it was: how long it takes shall not tell who exists.
+const REFUSED_AFTER: Duration = Duration::from_secs(1);
+
+/// Each login hashes a password and opens a Kafka connection for an unauthenticated client. Further logins wait.
+const CONCURRENT_LOGINS_MAX: usize = 4;
+
+/// The name of a failed login is shortened, so that truncation of the log line does not remove the reason.
+const LOGGED_USER_CHARS_MAX: usize = 100;
+
+/// What the page knows of its visitors.
+#[derive(Debug)]
+pub(super) struct Visitors {
+    broker: Arc<Broker>,
+    client: ClientConfig,
+    /// For those who need no login, by the address at which they have reached this node, and whether it was alone.
+    open: Mutex<HashMap<(IpAddr, bool), Cluster>>,
+    sessions: Sessions,
+    logins: Semaphore,
+}
+
+/// Somebody who was let in.
+#[derive(Clone, Debug)]
+pub(super) struct Visitor {
+    pub(super) cluster: Cluster,
+    /// None: nobody is asked who he is.
+    pub(super) user: Option<String>,
+}
+
+/// The same, who may change things.
+#[derive(Clone, Debug)]
+pub(super) struct Editor(pub(super) Cluster);
+
+/// How somebody stands to this node who may not have been let in yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Standing {
+    login: Login,
+    /// It takes the token of an identity provider instead of a user and a password.
+    by_token: bool,
+    user: Option<String>,
+    /// As far as the page is concerned; the cluster may forbid it.
+    may_change: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Login {
+    /// Nobody needs one.
+    None,
+    Needed,
+    /// There is no way in for people.
+    Impossible,
+}
+
+impl Visitors {
+    pub(super) fn new(broker: Arc<Broker>) -> Self {
+        let client = ClientConfig {
+            client_id: "barnabas-page".into(),
+            request_timeout: Duration::from_secs(15),
+            lost_after: Duration::from_secs(3),
+            start_time: Duration::ZERO,
+            budget: MemoryBudget::new(MEMORY),
+            ..ClientConfig::default()
+        };
+        let logins = Semaphore::new(CONCURRENT_LOGINS_MAX);
+        Self { broker, client, open: Mutex::default(), sessions: Sessions::default(), logins }
+    }
+
+    pub(super) fn standing(&self, headers: &HeaderMap, ends: Ends) -> Standing {
+        let user = self.session(headers, ends).map(|session| session.user);
+        let entrance = Entrance::of(&self.broker.config());
+        let login = match entrance {
+            Entrance::Open(_) => Login::None,
+            Entrance::Login(_) | Entrance::Token(_) => Login::Needed,
+            Entrance::Closed => Login::Impossible,
+        };
+        let by_token = matches!(entrance, Entrance::Token(_));
+        Standing { login, by_token, may_change: user.is_some() || self.all_may_change(), user }
+    }
+
+    /// Whether people may change things without a login.
+    fn all_may_change(&self) -> bool {
+        self.broker.config().http.takes_changes
+    }
+
+    fn session(&self, headers: &HeaderMap, ends: Ends) -> Option<Session> {
+        let session = self.sessions.find(secret(headers, ends)?, Instant::now())?;
+        // Nodes that have come since must show whom they are before they are sent a password.
+        (!session.was_alone || entrance::is_alone(&self.broker)).then_some(session)
+    }
+
+    /// Authenticates a request by its session cookie, or admits it anonymously if the node requires no login.
+    pub(super) async fn admit(&self, headers: &HeaderMap, ends: Ends) -> Result<Visitor, ApiError> {
+        if let Some(session) = self.session(headers, ends) {
+            return Ok(Visitor { cluster: session.cluster, user: Some(session.user) });
+        }
+        let entrance = Entrance::of(&self.broker.config());
+        let listener = match entrance {
+            Entrance::Open(listener) => listener,
+            Entrance::Login(_) | Entrance::Token(_) => {
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first"));
+            }
+            Entrance::Closed => {
+                let why = "the Kafka listeners of this node know people by their certificates alone, which the page \
+                           cannot show for them; have one with SASL_SSL and SCRAM-SHA-512 too";
+                return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+            }
+        };
+        // All of 127.0.0.0/8 reaches this node, and each address must not get its own connections.
+        let here = ends.here.ip();
+        let reached_at = if here.is_loopback() { Ipv4Addr::LOCALHOST.into() } else { here };
+        let way = (reached_at, entrance::is_alone(&self.broker));
+        let known = self.open.lock().get(&way).cloned();
+        let cluster = match known {
+            Some(cluster) => cluster,
+            None => {
+                let client = self.client.clone();
+                let entered = entrance::enter(&self.broker, &listener, reached_at, None, client);
+                let cluster = entered.await.map_err(|why| closed(&why, reached_at))?;
+                self.open.lock().entry(way).or_insert(cluster).clone()
+            }
+        };
+        Ok(Visitor { cluster, user: None })
+    }
+
+    /// Logs somebody in, by the listener that would take him as a Kafka client. Returns the cookie that says so. Where
+    /// tokens are taken the password is one, and says who he is.
+    pub(super) async fn log_in(
+        &self,
+        ends: Ends,
+        user: String,
+        password: String,
+    ) -> Result<String, ApiError> {
+        let permit = self.logins.acquire().await;
+        let refuse_at = tokio::time::Instant::now() + REFUSED_AFTER;
+        let config = self.broker.config().clone();
+        let (listener, mechanism) = match Entrance::of(&config) {
+            Entrance::Login(listener) => {
+                let image = self.broker.image();
+                let mechanism = entrance::mechanism(&config, &image, &listener.name, &user);
+                (listener, mechanism)
+            }
+            Entrance::Token(listener) => (listener, Some(SaslMechanism::OauthBearer)),
+            Entrance::Open(_) | Entrance::Closed => {
+                return Err(ApiError::new(StatusCode::BAD_REQUEST, "this node asks for no login"));
+            }
+        };
+        let Some(mechanism) = mechanism else {
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "this node takes no passwords"));
+        };
+        let is_token = mechanism == SaslMechanism::OauthBearer;
+        let shown = is_token.then(|| Jws::parse(&password).ok()).flatten();
+        let life = shown.as_ref().and_then(|token| token.life(self.broker.clock().wall_ms()));
+        let ends_at = life.and_then(|life| Instant::now().checked_add(life));
+        let subject = subject_claim(&config, &listener.name);
+        let named = shown.as_ref().and_then(|token| token.claims.get(subject)?.as_str());
+        let user = named.map_or(user, str::to_owned);
+        let was_alone = entrance::is_alone(&self.broker);
+        let identity = SaslIdentity { mechanism, user: user.clone(), password, is_by_token: false };
+        let reached_at = ends.here.ip();
+        let client = self.client.clone();
+        let entered =
+            entrance::enter(&self.broker, &listener, reached_at, Some(identity), client).await;
+        drop(permit);
+        let host = ends.browser.ip();
+        match entered {
+            Ok(cluster) => {
+                repeats::about(Client { principal: Principal::user(&user), host }, || {
+                    tracing::info!(browser = %host, "{user:?} has logged in at the page");
+                });
+                let secret = self
+                    .sessions
+                    .begin(Session { user, cluster, was_alone, ends_at }, Instant::now());
+                let only_encrypted = if ends.is_encrypted { "; Secure" } else { "" };
+                Ok(format!("{}={secret}; HttpOnly; SameSite=Strict{only_encrypted}", cookie(ends)))
+            }
+            Err(why) => {
+                let user: String = user.chars().take(LOGGED_USER_CHARS_MAX).collect();
+                repeats::about(Client { principal: Principal::anonymous(), host }, || {
+                    tracing::warn!(browser = %host, "{user:?} is not let in at the page: {why}");
+                });
+                sleep_until(refuse_at).await;
+                let why = format!("{user} is not let in; the log of this node says why");
+                Err(ApiError::new(StatusCode::UNAUTHORIZED, why))
+            }
+        }
+    }
+
+    pub(super) fn log_out(&self, headers: &HeaderMap, ends: Ends) {
+        if let Some(secret) = secret(headers, ends) {
+            self.sessions.end(secret);
+        }
+    }
+}
+
+/// Returns the JWT claim that names the principal. Limits are per user, so the client must not choose the name.
+fn subject_claim<'a>(config: &'a BrokerConfig, listener: &str) -> &'a str {
+    let mut mechanisms =
+        config.sasl.listener(listener).into_iter().flat_map(|sasl| &sasl.mechanisms);
+    match mechanisms.find_map(|enabled| enabled.oauth.as_ref()) {
+        Some(OauthConfig::Signed { rules, .. }) => &rules.sub_claim_name,
+        Some(OauthConfig::Unsecured(_)) | None => "sub",
+    }
+}
+
+/// Cookies belong to a host, whatever its port: nodes on one machine must not end each other's sessions.
+fn cookie(ends: Ends) -> String {
+    format!("barnabas-{}", ends.here.port())
+}
+
+fn secret(headers: &HeaderMap, ends: Ends) -> Option<&str> {
+    let name = cookie(ends);
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let mut pairs = cookies.flat_map(|cookies| cookies.split(';')).map(str::trim);
+    pairs.find_map(|pair| pair.strip_prefix(name.as_str())?.strip_prefix('='))
+}
+
+fn closed(why: &NoEntrance, reached_at: IpAddr) -> ApiError {
+    let hint = match why {
+        NoEntrance::Cluster(_) if !reached_at.is_loopback() => {
+            "; the page gets in only where its visitor could: open it on the machine itself, or have a Kafka \
+             listener at this address too"
+        }
+        _ => "",
+    };
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("{why}{hint}"))
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Visitor {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let missing =
+            || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the route has no authentication");
+        parts.extensions.get().cloned().ok_or_else(missing)
+    }
+}
+
+impl<S> FromRequestParts<S> for Editor
+where
+    Arc<Visitors>: FromRef<S>,
+    S: Send + Sync,
+{
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let visitor = Visitor::from_request_parts(parts, state).await?;
+        if visitor.user.is_none() && !Arc::<Visitors>::from_ref(state).all_may_change() {
+            let why = "nothing is changed here by people without a login, unless barnabas.http.write=true";
+            return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+        }
+        Ok(Self(visitor.cluster))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Ends {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let missing = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "no connection");
+        parts.extensions.get().copied().ok_or_else(missing)
+    }
+}

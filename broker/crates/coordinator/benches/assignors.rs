@@ -1,0 +1,89 @@
+//! How long the broker needs to assign partitions, and how many move when a member comes or goes.
+//!
+//!     cargo bench -p broker --bench assignors [-- MEMBERS PARTITIONS]
+//!
+//! 1,000 of each unless told otherwise, in ten topics; with equal subscriptions, and with every member
+//! subscribed to another half of the topics.
+
+#![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use broker_config::groups::Assignor;
+use broker_coordinator::group::assignor::Assign as _;
+use broker_coordinator::group::assignor::{Assignment, Group, Member, Partitions, Topic};
+use protocol_codec::{StrBytes, Uuid};
+
+const TOPICS: u8 = 10;
+const ROUNDS: usize = 11;
+
+fn main() {
+    // Cargo adds `--bench`.
+    let words = std::env::args().skip(1).filter(|word| !word.starts_with('-'));
+    let mut numbers = words.map(|word| word.parse().expect("a number"));
+    let (members, partitions) = (numbers.next().unwrap_or(1_000), numbers.next().unwrap_or(1_000));
+    println!("{members} members, {partitions} partitions in {TOPICS} topics\n");
+    println!("| assignor | subscriptions | from nothing, ms | a member more, ms | moved |");
+    println!("|---|---|---|---|---|");
+    for assignor in Assignor::ALL {
+        for kind in ["equal", "different"] {
+            measure(assignor, kind, &group(members, partitions, kind == "different"));
+        }
+    }
+}
+
+fn measure(assignor: Assignor, kind: &str, group: &Group) {
+    let (first, assignment) = timed(assignor, group);
+    let mut larger = group.clone();
+    for (member_id, member) in &mut larger.members {
+        member.assigned = assignment[member_id].clone();
+    }
+    let newcomer = group.members.values().next().cloned().expect("there are members");
+    larger.members.insert("newcomer".into(), newcomer);
+    let (then, assignment) = timed(assignor, &larger);
+    let moved: usize =
+        larger.members.iter().map(|(id, member)| lost(member, &assignment[id])).sum();
+    println!("| {} | {kind} | {first:.2} | {then:.2} | {moved} |", assignor.name());
+}
+
+fn timed(assignor: Assignor, group: &Group) -> (f64, Assignment) {
+    let mut times = Vec::new();
+    for _ in 0..ROUNDS {
+        let begun = Instant::now();
+        let assignment = assignor.assign(group);
+        times.push(begun.elapsed().as_secs_f64() * 1000.0);
+        drop(assignment);
+    }
+    times.sort_by(f64::total_cmp);
+    (times[ROUNDS / 2], assignor.assign(group))
+}
+
+/// How many partitions the member does not keep.
+fn lost(member: &Member, now: &Partitions) -> usize {
+    let none = BTreeSet::new();
+    let gone = |(topic, held): (&Uuid, &BTreeSet<i32>)| {
+        held.difference(now.get(topic).unwrap_or(&none)).count()
+    };
+    member.assigned.iter().map(gone).sum()
+}
+
+fn group(members: usize, partitions: usize, is_mixed: bool) -> Group {
+    let id = |number| Uuid::from_bytes([number; 16]);
+    let partition_count =
+        i32::try_from(partitions).expect("a topic has no more") / i32::from(TOPICS);
+    let topic = Topic { partition_count, ..Topic::default() };
+    let all: Arc<BTreeSet<_>> = Arc::new((0..TOPICS).map(id).collect());
+    let member = |number: usize| {
+        // Neighbours differ, and each topic has half of the members.
+        let has = |topic: &u8| (number >> (topic % 5)) & 1 == usize::from(*topic >= 5);
+        let half = || Arc::new((0..TOPICS).filter(has).map(id).collect());
+        let topics = if is_mixed { half() } else { all.clone() };
+        (StrBytes::from(format!("member-{number:06}")), Member { topics, ..Member::default() })
+    };
+    Group {
+        members: (0..members).map(member).collect(),
+        topics: all.iter().map(|id| (*id, topic.clone())).collect(),
+    }
+}

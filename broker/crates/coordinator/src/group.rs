@@ -1,0 +1,140 @@
+//! The group coordinator: groups of all protocols and committed offsets, kept in `__consumer_offsets`.
+//!
+//! - [`machine`]: the state machine of one partition, pure; [`event`] goes in and comes out,
+//!   [`record`] is what it writes and replays
+//! - [`kind`]: a group of any kind, as what does not speak its protocol sees it
+//! - [`classic`]: the classic group protocol, one file for each operation
+//! - [`modern`]: what the newer protocols have in common; [`consumer`]: that of KIP-848;
+//!   [`streams`]: that of Kafka Streams (KIP-1071)
+//! - [`share`]: share groups
+//! - [`offsets`]: committed offsets
+//! - [`assignor`]: who gets which partitions, where the broker decides that
+//! - [`pattern`]: which topics a subscription by pattern means; [`order`]: asking both
+//! - [`describe`]: what administrators see and delete; [`described`]: what descriptions have in common
+//! - [`api`]: what the handlers call; [`follow`]: what the metadata's changes mean here
+//! - [`size`]: the memory of a group; [`charges`]: which principal pays for it
+//! - [`view`]: what metrics see of the groups
+//!
+//! Around the machine is what every coordinator has: [`crate::coordinator`].
+
+mod api;
+pub mod assignor;
+mod charges;
+pub(crate) mod classic;
+mod consumer;
+mod context;
+mod describe;
+pub mod described;
+pub mod event;
+mod follow;
+mod kind;
+pub mod machine;
+pub mod metrics;
+mod modern;
+pub mod offsets;
+pub mod order;
+pub mod pattern;
+pub mod record;
+mod settings;
+pub mod share;
+mod size;
+pub mod streams;
+mod subscription;
+#[cfg(test)]
+mod tests;
+mod timer;
+pub mod view;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_config::BrokerConfig;
+use broker_config::groups::ConsumerConfig;
+use broker_config::groups::ShareMembersConfig;
+use broker_config::groups::StreamsConfig;
+
+use self::metrics::GroupMetrics;
+use crate::runtime::CoordinatorRuntime;
+use crate::runtime::budget::StateBudget;
+
+/// All groups of this broker.
+pub type GroupCoordinator = CoordinatorRuntime<machine::Machine>;
+
+/// The settings of the coordinator; `Default` is Kafka's.
+#[derive(Debug, Clone)]
+pub struct GroupConfig {
+    /// `group.min.session.timeout.ms`
+    pub session_timeout_ms_min: i32,
+    /// `group.max.session.timeout.ms`
+    pub session_timeout_ms_max: i32,
+    /// `group.initial.rebalance.delay.ms`
+    pub initial_rebalance_delay_ms: i32,
+    /// `group.max.size`
+    pub max_size: usize,
+    /// `offset.metadata.max.bytes`; UTF-16 units, as Kafka counts them.
+    pub offset_metadata_bytes_max: usize,
+    /// `offsets.commit.timeout.ms`
+    pub offsets_commit_timeout: Duration,
+    /// `offsets.retention.minutes`, in milliseconds.
+    pub offsets_retention_ms: i64,
+    /// `offsets.retention.check.interval.ms`
+    pub retention_check_interval_ms: i64,
+    /// `offsets.topic.num.partitions`: what the topic is created with.
+    pub offsets_topic_partitions: i32,
+    /// Largest batch that the internal topic takes (`message.max.bytes`).
+    pub record_bytes_max: usize,
+    pub consumer: ConsumerConfig,
+    pub streams: StreamsConfig,
+    pub share: ShareMembersConfig,
+    /// No setting: where all machines of this coordinator count what they do.
+    pub metrics: Arc<GroupMetrics>,
+    /// The memory limit that all coordinators share. The constructors set no limit.
+    pub budget: Arc<StateBudget>,
+}
+
+impl GroupConfig {
+    /// The broker's settings.
+    pub fn new(broker: &BrokerConfig) -> Self {
+        let (groups, offsets) = (&broker.groups, &broker.offsets);
+        let as_i32 = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);
+        Self {
+            session_timeout_ms_min: as_i32(groups.group_min_session_timeout_ms),
+            session_timeout_ms_max: as_i32(groups.group_max_session_timeout_ms),
+            initial_rebalance_delay_ms: as_i32(groups.group_initial_rebalance_delay_ms),
+            max_size: groups.group_max_size,
+            offset_metadata_bytes_max: offsets.offset_metadata_max_bytes,
+            offsets_commit_timeout: Duration::from_millis(offsets.offsets_commit_timeout_ms),
+            offsets_retention_ms: offsets.offsets_retention_ms,
+            retention_check_interval_ms: offsets.offsets_retention_check_interval_ms,
+            offsets_topic_partitions: offsets.offsets_topic_num_partitions,
+            record_bytes_max: usize::try_from(broker.log.max_message_bytes).unwrap_or(0),
+            consumer: groups.consumer.clone(),
+            streams: groups.streams.clone(),
+            share: broker.share.members.clone(),
+            metrics: Arc::default(),
+            budget: Arc::default(),
+        }
+    }
+}
+
+impl Default for GroupConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms_min: 6_000,
+            session_timeout_ms_max: 1_800_000,
+            initial_rebalance_delay_ms: 3_000,
+            max_size: i32::MAX as usize,
+            offset_metadata_bytes_max: 4_096,
+            offsets_commit_timeout: Duration::from_secs(5),
+            offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
+            retention_check_interval_ms: 600_000,
+            offsets_topic_partitions: 50,
+            record_bytes_max: 1_048_588,
+            consumer: ConsumerConfig::default(),
+            streams: StreamsConfig::default(),
+            share: ShareMembersConfig::default(),
+            metrics: Arc::default(),
+            budget: Arc::default(),
+        }
+    }
+}

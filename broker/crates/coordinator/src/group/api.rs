@@ -1,0 +1,329 @@
+//! What the handlers call: a request goes in, its response comes out, whatever happens.
+//!
+//! Checks that need no group (empty ids, timeouts out of bounds) are made here; differences
+//! between versions that the machine does not care about are evened out here, on the way in and
+//! on the way out. Topics are resolved and requests authorised before. What only one of the newer protocols has is
+//! beside that: `consumer/api.rs`, `streams/api.rs`, `share/api.rs`.
+
+use protocol_codec::messages::{
+    delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,
+    offset_delete, offset_fetch, sync_group,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+use storage::{EndTransaction, VerificationGuard};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::GroupCoordinator;
+use super::describe;
+use super::described::Described;
+use super::event::{Answer, Client, Event, Join, OffsetFetch, Token, TxnCommit};
+use super::offsets;
+use crate::runtime::owned::owned_str;
+use crate::runtime::{Reply, parked};
+
+impl GroupCoordinator {
+    /// Joins a member, or has it wait for the others. `member_id_suffix` is random text (a UUID)
+    /// for the id of a new member.
+    pub async fn join_group(
+        &self,
+        version: i16,
+        client: Client,
+        member_id_suffix: StrBytes,
+        mut request: join_group::Request,
+    ) -> join_group::Response {
+        if version == 0 {
+            // There was one timeout for both then.
+            request.rebalance_timeout_ms = request.session_timeout_ms;
+        }
+        let config = self.config();
+        let session_bounds = config.session_timeout_ms_min..=config.session_timeout_ms_max;
+        let mut response = if request.group_id.is_empty() {
+            join_error(request.member_id, ErrorCode::InvalidGroupId)
+        } else if !session_bounds.contains(&request.session_timeout_ms) {
+            join_error(request.member_id, ErrorCode::InvalidSessionTimeout)
+        } else {
+            // What waits for the others keeps nothing of its frame.
+            let group_id = owned_str(&request.group_id);
+            let join = Box::new(Join { request, version, client, member_id_suffix });
+            let waiter = self.submit(&group_id, |token| Event::Join(token, join));
+            match parked(waiter).await {
+                Ok(Answer::Join(response)) => *response,
+                other => join_error(StrBytes::default(), unexpected(other)),
+            }
+        };
+        // "No protocol" is null since version 7, and empty before.
+        let name = response.protocol_name.take().filter(|name| !name.is_empty());
+        response.protocol_name = if version < 7 { Some(name.unwrap_or_default()) } else { name };
+        response
+    }
+
+    /// Hands in the leader's assignment, or waits for it.
+    pub async fn sync_group(
+        &self,
+        version: i16,
+        request: sync_group::Request,
+    ) -> sync_group::Response {
+        let lacks_protocol =
+            version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none());
+        let error = if lacks_protocol {
+            ErrorCode::InconsistentGroupProtocol
+        } else if request.group_id.is_empty() {
+            ErrorCode::InvalidGroupId
+        } else {
+            let group_id = owned_str(&request.group_id);
+            let waiter = self.submit(&group_id, |token| Event::Sync(token, request));
+            match parked(waiter).await {
+                Ok(Answer::Sync(response)) => return response,
+                other => unexpected(other),
+            }
+        };
+        sync_group::Response { error_code: error.into(), ..Default::default() }
+    }
+
+    /// Has a group of a newer protocol answer a heartbeat, which waits for the assignor if that is at work for it.
+    pub(super) async fn beat(
+        &self,
+        group_id: StrBytes,
+        member_id: StrBytes,
+        event: impl FnOnce(Token) -> Event,
+    ) -> Reply<Answer> {
+        let waiter = self.submit(&group_id, event);
+        if matches!(waiter, Err(ErrorCode::CoordinatorNotAvailable)) {
+            // The member lives, though nothing can be written for it now.
+            let id = group_id.clone();
+            drop(self.ask(&group_id, |token| Event::Heard { token, group_id: id, member_id }));
+        }
+        parked(waiter).await
+    }
+
+    /// Handles a heartbeat of the classic protocol.
+    pub async fn heartbeat(&self, request: heartbeat::Request) -> heartbeat::Response {
+        let error = if request.group_id.is_empty() {
+            ErrorCode::InvalidGroupId
+        } else {
+            let group_id = request.group_id.clone();
+            let waiter = self.ask(&group_id, |token| Event::Heartbeat(token, request));
+            match parked(waiter).await {
+                Ok(Answer::Heartbeat(response)) => return response,
+                // The group is being loaded: the member is as good as alive.
+                Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
+                other => unexpected(other),
+            }
+        };
+        heartbeat::Response { error_code: error.into(), ..Default::default() }
+    }
+
+    /// Before version 3 one member leaves, by a field of its own.
+    pub async fn leave_group(
+        &self,
+        version: i16,
+        mut request: leave_group::Request,
+    ) -> leave_group::Response {
+        if version < 3 {
+            let member_id = request.member_id.clone();
+            request.members = vec![leave_group::MemberIdentity { member_id, ..Default::default() }];
+        }
+        let response = if request.group_id.is_empty() {
+            leave_error(ErrorCode::InvalidGroupId)
+        } else {
+            let group_id = request.group_id.clone();
+            let waiter = self.submit(&group_id, |token| Event::Leave(token, request));
+            match parked(waiter).await {
+                Ok(Answer::Leave(response)) => response,
+                other => leave_error(unexpected(other)),
+            }
+        };
+        if version >= 3 {
+            return response;
+        }
+        let member_error = response.members.first().map_or(0, |member| member.error_code);
+        let error_code = if response.error_code == 0 { member_error } else { response.error_code };
+        leave_group::Response { error_code, ..Default::default() }
+    }
+
+    /// Commits offsets. The topics carry names and ids; unknown ones are not among them.
+    pub async fn offset_commit(
+        &self,
+        version: i16,
+        request: offset_commit::Request,
+    ) -> offset_commit::Response {
+        let group_id = request.group_id.clone();
+        // Kept for the case that no answer comes: every partition gets the error then.
+        let asked = offset_commit::Request { topics: request.topics.clone(), ..Default::default() };
+        let waiter = self.submit(&group_id, |token| Event::OffsetCommit(token, version, request));
+        // What was written stays, and a client that commits again says the same once more.
+        let answer = timeout(self.config().offsets_commit_timeout, parked(waiter)).await;
+        match answer.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
+            Ok(Answer::OffsetCommit(response)) => response,
+            other => offsets::commit::error_response(&asked, unexpected(other)),
+        }
+    }
+
+    /// Commits offsets as part of a producer's transaction. They count when that is committed. An error:
+    /// its coordinator is to be asked first whether the transaction goes on.
+    pub async fn txn_offset_commit(
+        &self,
+        commit: TxnCommit,
+    ) -> Result<offset_commit::Response, VerificationGuard> {
+        let group_id = commit.request.group_id.clone();
+        let topics = commit.request.topics.clone();
+        let asked = offset_commit::Request { topics, ..Default::default() };
+        let waiter = self.submit(&group_id, |token| Event::TxnOffsetCommit(token, commit));
+        match parked(waiter).await {
+            Ok(Answer::OffsetCommit(response)) => Ok(response),
+            Ok(Answer::Unverified(guard)) => Err(guard),
+            other => Ok(offsets::commit::error_response(&asked, unexpected(other))),
+        }
+    }
+
+    /// Ends a producer's transaction in one partition of `__consumer_offsets`.
+    pub fn end_transaction(
+        &self,
+        partition: i32,
+        end: EndTransaction,
+    ) -> Result<oneshot::Receiver<Reply<Answer>>, ErrorCode> {
+        self.submit_to(partition, |token| Event::EndTransaction(token, end))
+    }
+
+    /// Fetches the offsets of several groups; one answer for each, in the order of the request.
+    pub async fn offset_fetch(
+        &self,
+        groups: Vec<OffsetFetch>,
+    ) -> Vec<offset_fetch::OffsetFetchResponseGroup> {
+        let mut waiters = Vec::with_capacity(groups.len());
+        for group in groups {
+            let group_id = group.group_id.clone();
+            let waiter = self.ask(&group_id, |token| Event::OffsetFetch(token, group));
+            waiters.push((group_id, waiter));
+        }
+        let mut responses = Vec::with_capacity(waiters.len());
+        for (group_id, waiter) in waiters {
+            responses.push(match parked(waiter).await {
+                Ok(Answer::OffsetFetch(response)) => response,
+                other => {
+                    // Consumers before 3.9 do not try again after COORDINATOR_NOT_AVAILABLE here.
+                    let error = match unexpected(other) {
+                        ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
+                        error => error,
+                    };
+                    let error_code = error.into();
+                    offset_fetch::OffsetFetchResponseGroup {
+                        group_id,
+                        error_code,
+                        ..Default::default()
+                    }
+                }
+            });
+        }
+        responses
+    }
+
+    pub async fn offset_delete(&self, request: offset_delete::Request) -> offset_delete::Response {
+        if request.group_id.is_empty() {
+            return offsets::delete::error_response(ErrorCode::InvalidGroupId);
+        }
+        let group_id = request.group_id.clone();
+        let waiter = self.submit(&group_id, |token| Event::OffsetDelete(token, request));
+        match parked(waiter).await {
+            Ok(Answer::OffsetDelete(response)) => response,
+            other => offsets::delete::error_response(unexpected(other)),
+        }
+    }
+
+    /// Describes groups, in the order of the request.
+    pub async fn describe_groups(
+        &self,
+        version: i16,
+        group_ids: Vec<StrBytes>,
+    ) -> Vec<describe_groups::DescribedGroup> {
+        let event = |token, ids| Event::DescribeGroups(token, version, ids);
+        let described = |answer| match answer {
+            Answer::DescribeGroups(groups) => Some(groups),
+            _ => None,
+        };
+        self.describe_each(group_ids, event, described).await
+    }
+
+    /// Has each group described by its machine.
+    pub(super) async fn describe_each<D: Described>(
+        &self,
+        group_ids: Vec<StrBytes>,
+        event: impl Fn(Token, Vec<StrBytes>) -> Event,
+        described: impl Fn(Answer) -> Option<Vec<D>>,
+    ) -> Vec<D> {
+        let submit = |group_id: StrBytes| {
+            let waiter = self.ask(&group_id, |token| event(token, vec![group_id.clone()]));
+            (group_id, waiter)
+        };
+        let waiters: Vec<_> = group_ids.into_iter().map(submit).collect();
+        let mut groups = Vec::with_capacity(waiters.len());
+        for (group_id, waiter) in waiters {
+            match parked(waiter).await.map(&described) {
+                Ok(Some(found)) => groups.extend(found),
+                Ok(None) => groups.push(D::refused(group_id, ErrorCode::UnknownServerError)),
+                Err(error) => groups.push(D::refused(group_id, error)),
+            }
+        }
+        groups
+    }
+
+    /// The groups of all partitions that this broker leads.
+    pub async fn list_groups(&self) -> list_groups::Response {
+        let error = |error: ErrorCode| list_groups::Response {
+            error_code: error.into(),
+            ..Default::default()
+        };
+        let waiters = match self.ask_all(Event::ListGroups) {
+            Ok(waiters) => waiters,
+            Err(code) => return error(code),
+        };
+        let mut groups = Vec::new();
+        for waiter in waiters {
+            match parked(Ok(waiter)).await {
+                Ok(Answer::ListGroups(listed)) => groups.extend(listed),
+                // The partition has just moved to another broker, which lists its groups.
+                Err(ErrorCode::NotCoordinator) => {}
+                other => return error(unexpected(other)),
+            }
+        }
+        list_groups::Response { groups, ..Default::default() }
+    }
+
+    /// Deletes groups, each of which is named once.
+    pub async fn delete_groups(
+        &self,
+        group_ids: Vec<StrBytes>,
+    ) -> Vec<delete_groups::DeletableGroupResult> {
+        let submit = |group_id: StrBytes| {
+            let ids = vec![group_id.clone()];
+            let waiter = self.submit(&group_id, |token| Event::DeleteGroups(token, ids));
+            (group_id, waiter)
+        };
+        let waiters: Vec<_> = group_ids.into_iter().map(submit).collect();
+        let mut results = Vec::with_capacity(waiters.len());
+        for (group_id, waiter) in waiters {
+            match parked(waiter).await {
+                Ok(Answer::DeleteGroups(deleted)) => results.extend(deleted),
+                other => results.push(describe::delete_result(&group_id, unexpected(other))),
+            }
+        }
+        results
+    }
+}
+
+/// The error of a reply that is not the answer asked for.
+pub(super) fn unexpected(reply: Reply<Answer>) -> ErrorCode {
+    match reply {
+        Err(error) => error,
+        Ok(_) => ErrorCode::UnknownServerError,
+    }
+}
+
+fn join_error(member_id: StrBytes, error: ErrorCode) -> join_group::Response {
+    join_group::Response { error_code: error.into(), member_id, ..Default::default() }
+}
+
+fn leave_error(error: ErrorCode) -> leave_group::Response {
+    leave_group::Response { error_code: error.into(), ..Default::default() }
+}

@@ -1,0 +1,298 @@
+//! Members that still speak the classic protocol, in a group that has gone over to the new one (KIP-848, online
+//! migration). To them the group looks like a classic one that always has its assignment ready: they join, collect
+//! what they get, and are told to join again when that has changed.
+
+use std::sync::Arc;
+
+use broker_config::groups::MigrationPolicy;
+use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
+use protocol_codec::data::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_with_version,
+    encode_with_version,
+};
+use protocol_codec::messages::{heartbeat, join_group, leave_group, sync_group};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::group::{Asks, ConsumerGroup, Member, Waiting};
+use super::heartbeat::write_subscription;
+use super::member::{Classic, Subscription};
+use crate::group::assignor::Partitions;
+use crate::group::classic::group::CONSUMER_PROTOCOL_TYPE;
+use crate::group::classic::join::VERSION_MEMBER_ID_REQUIRED;
+use crate::group::classic::leave::member_response;
+use crate::group::context::Context;
+use crate::group::event::Join;
+use crate::group::modern::assigning::answer_in_time;
+use crate::group::modern::epochs::Heard;
+use crate::group::modern::joining::{Speaker, is_full};
+use crate::group::modern::leaving::remove;
+use crate::group::modern::progress::{self, Step};
+use crate::group::timer::TimerKey;
+use crate::runtime::Token;
+use crate::runtime::owned::{owned_bytes, owned_str};
+
+pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ConsumerGroup, token: Token, join: &Join) {
+    if let Err((member_id, error)) = try_join(ctx, group, token, join) {
+        ctx.reply_join_error(token, &member_id, error);
+    }
+}
+
+fn try_join(
+    ctx: &mut Context<'_>,
+    group: &mut ConsumerGroup,
+    token: Token,
+    join: &Join,
+) -> Result<(), (StrBytes, ErrorCode)> {
+    let request = &join.request;
+    let known = |error| (request.member_id.clone(), error);
+    if ctx.config.consumer.migration == MigrationPolicy::Disabled {
+        return Err(known(ErrorCode::InconsistentGroupProtocol));
+    }
+    let read = read_subscription(group, request);
+    let subscription = read.ok_or_else(|| known(ErrorCode::InconsistentGroupProtocol))?;
+    let is_nameless = request.member_id.is_empty();
+    let member_id = if is_nameless {
+        let prefix = request.group_instance_id.as_ref().unwrap_or(&join.client.id);
+        StrBytes::from(format!("{prefix}-{}", join.member_id_suffix))
+    } else {
+        owned_str(&request.member_id)
+    };
+    let holder = request.group_instance_id.as_ref().and_then(|id| group.static_members.get(id));
+    let speaker = match holder {
+        Some(holder) if is_nameless => Speaker::Instead(holder.clone()),
+        Some(holder) if *holder != member_id => return Err(known(ErrorCode::FencedInstanceId)),
+        _ if group.members.contains_key(&member_id) => Speaker::Known(Heard::All),
+        _ => Speaker::New,
+    };
+    if speaker == Speaker::New && is_full(ctx, group).is_some() {
+        return Err((StrBytes::default(), ErrorCode::GroupMaxSizeReached));
+    }
+    let has_to_come_back = is_nameless
+        && request.group_instance_id.is_none()
+        && join.version >= VERSION_MEMBER_ID_REQUIRED;
+    if has_to_come_back {
+        return Err((member_id, ErrorCode::MemberIdRequired));
+    }
+    let owned = owned_partitions(ctx, &subscription);
+    let said = describe(join, &subscription);
+    write_subscription(ctx, group, &member_id, &speaker, said)
+        .map_err(|refusal| (member_id.clone(), refusal.code))?;
+    ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
+    let (epoch, owned) = (group.epochs.group, Some(owned));
+    let waiting = Waiting { token, epoch, owned, asks: Asks::ToJoin };
+    answer_in_time(ctx, group, &member_id, waiting);
+    Ok(())
+}
+
+/// The subscription of a member that all others of its protocol can work with.
+fn read_subscription(
+    group: &ConsumerGroup,
+    request: &join_group::Request,
+) -> Option<ConsumerProtocolSubscription> {
+    let is_offered_by_all = |name: &StrBytes| {
+        let mut others = group.members.values().filter_map(|m| m.said.classic.as_ref());
+        others.all(|other| other.protocols.iter().any(|(offered, _)| offered == name))
+    };
+    if *request.protocol_type != *CONSUMER_PROTOCOL_TYPE
+        || !request.protocols.iter().any(|protocol| is_offered_by_all(&protocol.name))
+    {
+        return None;
+    }
+    // All protocols of a member have the same subscription.
+    let metadata = request.protocols.first()?.metadata.clone();
+    decode_with_version(metadata).ok().map(|(subscription, _)| subscription)
+}
+
+fn owned_partitions(ctx: &Context<'_>, subscription: &ConsumerProtocolSubscription) -> Partitions {
+    let topics = subscription.owned_partitions.iter().filter_map(|topic| {
+        let id = ctx.image.topics.by_name(&topic.topic)?.id;
+        Some((id, topic.partitions.iter().copied().collect()))
+    });
+    topics.collect()
+}
+
+fn describe(join: &Join, subscription: &ConsumerProtocolSubscription) -> Subscription {
+    let request = &join.request;
+    let protocols = request.protocols.iter();
+    let protocols = protocols.map(|one| (owned_str(&one.name), owned_bytes(&one.metadata)));
+    let classic =
+        Classic { session_timeout_ms: request.session_timeout_ms, protocols: protocols.collect() };
+    Subscription {
+        instance_id: request.group_instance_id.as_ref().map(owned_str),
+        rack_id: subscription.rack_id.as_ref().map(owned_str),
+        client_id: owned_str(&join.client.id),
+        client_host: owned_str(&join.client.host),
+        topics: Arc::new(subscription.topics.iter().map(owned_str).collect()),
+        pattern: None,
+        rebalance_timeout_ms: request.rebalance_timeout_ms,
+        assignor: None,
+        classic: Some(classic),
+    }
+}
+
+/// The member has been led on: it collects its assignment with its next request, in time.
+pub(super) fn joined(
+    ctx: &mut Context<'_>,
+    group: &ConsumerGroup,
+    member_id: &StrBytes,
+    token: Token,
+) {
+    let Some(member) = group.members.get(member_id) else { return };
+    let Some(classic) = &member.said.classic else { return };
+    ctx.set_timer(next_step(group, member_id), member.said.rebalance_timeout_ms);
+    let response = join_group::Response {
+        generation_id: member.progress.epochs.current,
+        protocol_type: Some(StrBytes::from_static(CONSUMER_PROTOCOL_TYPE)),
+        protocol_name: classic.protocols.first().map(|(name, _)| name.clone()),
+        member_id: member_id.clone(),
+        ..Default::default()
+    };
+    ctx.reply_join(token, response);
+}
+
+/// By when the member must have taken its next step.
+fn next_step(group: &ConsumerGroup, member_id: &StrBytes) -> TimerKey {
+    TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() }
+}
+
+fn find<'g>(
+    group: &'g ConsumerGroup,
+    member_id: &StrBytes,
+    instance_id: &Option<StrBytes>,
+    generation: i32,
+) -> Result<(&'g Member, &'g Classic), ErrorCode> {
+    if let Some(instance_id) = instance_id {
+        match group.static_members.get(instance_id) {
+            None => return Err(ErrorCode::UnknownMemberId),
+            Some(holder) if holder != member_id => return Err(ErrorCode::FencedInstanceId),
+            Some(_) => {}
+        }
+    }
+    let member = group.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
+    let classic = member.said.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
+    if generation == member.progress.epochs.current {
+        Ok((member, classic))
+    } else {
+        Err(ErrorCode::IllegalGeneration)
+    }
+}
+
+/// SyncGroup: what the member has from now on.
+pub(crate) fn sync(
+    ctx: &mut Context<'_>,
+    group: &ConsumerGroup,
+    request: &sync_group::Request,
+) -> Result<sync_group::Response, ErrorCode> {
+    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
+    let (member, classic) = find(group, id, instance_id, request.generation_id)?;
+    let protocol = classic.protocols.first();
+    let is_other_type =
+        request.protocol_type.as_deref().is_some_and(|name| name != CONSUMER_PROTOCOL_TYPE);
+    let is_other_name = request
+        .protocol_name
+        .as_ref()
+        .is_some_and(|name| protocol.is_none_or(|(offered, _)| offered != name));
+    if is_other_type || is_other_name {
+        return Err(ErrorCode::InconsistentGroupProtocol);
+    }
+    let is_outdated = group.epochs.group > member.progress.epochs.current;
+    if is_outdated && member.progress.step != Step::Revoking {
+        has_to_rejoin(ctx, group, id, member);
+        return Err(ErrorCode::RebalanceInProgress);
+    }
+    ctx.timers.cancel(&next_step(group, id));
+    ctx.set_session(&group.id, id, classic.session_timeout_ms);
+    let version = protocol.and_then(|(_, metadata)| metadata.first_chunk::<2>());
+    let version = version.map_or(0, |version| i16::from_be_bytes(*version));
+    Ok(sync_group::Response {
+        protocol_type: request.protocol_type.clone(),
+        protocol_name: request.protocol_name.clone(),
+        assignment: assignment(ctx, &progress::parts(&member.progress.assigned), version),
+        ..Default::default()
+    })
+}
+
+/// Partitions as a leader of the classic protocol would have assigned them.
+pub(super) fn assignment(ctx: &Context<'_>, partitions: &Partitions, version: i16) -> bytes::Bytes {
+    let topics = partitions.iter().filter_map(|(topic_id, partitions)| {
+        let topic = StrBytes::from(&*ctx.image.topics.by_id(topic_id)?.name);
+        Some(TopicPartition { topic, partitions: partitions.iter().copied().collect() })
+    });
+    let assignment =
+        ConsumerProtocolAssignment { assigned_partitions: topics.collect(), ..Default::default() };
+    const NEWEST: i16 = 3;
+    // Names of topics fit.
+    encode_with_version(&assignment, version.clamp(0, NEWEST)).unwrap_or_default()
+}
+
+pub(crate) fn heartbeat(
+    ctx: &mut Context<'_>,
+    group: &ConsumerGroup,
+    request: &heartbeat::Request,
+) -> Result<(), ErrorCode> {
+    // Timers keep the ID, and a slice would keep the whole request in memory.
+    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
+    let (member, classic) = find(group, id, instance_id, request.generation_id)?;
+    ctx.set_session(&group.id, id, classic.session_timeout_ms);
+    let progress = &member.progress;
+    let may_have_more = || {
+        let target = group.target(id);
+        let missing = target.iter().flat_map(|(topic_id, partitions)| {
+            partitions.iter().map(|partition| (*topic_id, *partition))
+        });
+        let mut missing =
+            missing.filter(|(topic_id, partition)| !progress.holds(topic_id, *partition));
+        missing.all(|(topic_id, partition)| group.has_no_owner(topic_id, partition))
+    };
+    let has_to = group.epochs.group > progress.epochs.current
+        || progress.step == Step::Revoking
+        || (progress.step == Step::Waiting && may_have_more());
+    if has_to {
+        has_to_rejoin(ctx, group, id, member);
+        return Err(ErrorCode::RebalanceInProgress);
+    }
+    Ok(())
+}
+
+fn has_to_rejoin(ctx: &mut Context<'_>, group: &ConsumerGroup, id: &StrBytes, member: &Member) {
+    let key = next_step(group, id);
+    if !ctx.timers.is_set(&key) {
+        ctx.set_timer(key, member.said.rebalance_timeout_ms);
+    }
+}
+
+/// LeaveGroup: the answer for each member, in the order of the request. An administrator removes members of either
+/// protocol by it.
+pub(crate) fn leave(
+    ctx: &mut Context<'_>,
+    group: &mut ConsumerGroup,
+    request: &leave_group::Request,
+) -> Vec<leave_group::MemberResponse> {
+    let mut leaving = Vec::new();
+    let mut responses = Vec::with_capacity(request.members.len());
+    for identity in &request.members {
+        let holder =
+            identity.group_instance_id.as_ref().map(|id| group.static_members.get(id).cloned());
+        let found = match holder {
+            None => Ok(identity.member_id.clone()),
+            Some(None) => Err(ErrorCode::UnknownMemberId),
+            // An administrator knows only the instance id.
+            Some(Some(holder)) if identity.member_id.is_empty() || identity.member_id == holder => {
+                Ok(holder)
+            }
+            Some(Some(_)) => Err(ErrorCode::FencedInstanceId),
+        };
+        let is_member = |id: &StrBytes| group.members.contains_key(id);
+        let found =
+            found.and_then(|id| is_member(&id).then_some(id).ok_or(ErrorCode::UnknownMemberId));
+        responses.push(member_response(
+            identity,
+            found.as_ref().err().copied().unwrap_or(ErrorCode::None),
+        ));
+        leaving.extend(found.ok().filter(|id| !leaving.contains(id)));
+    }
+    if !leaving.is_empty() {
+        remove(ctx, group, &leaving);
+    }
+    responses
+}

@@ -1,0 +1,240 @@
+//! Groups that go over from the classic protocol to the new one while they run, and back (KIP-848).
+//!
+//! The first member of the new protocol takes the group with it, the last one that leaves takes it back. Offsets
+//! stay, and so does who reads what, until the members have joined again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
+use protocol_codec::coordinator_records::consumer_offsets::group_metadata::MemberMetadata;
+use protocol_codec::data::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_with_version,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use tracing::info;
+
+use super::classic::assignment;
+use super::group::{Consumer, ConsumerGroup, Member};
+use super::member::{Classic, Subscription};
+use super::record;
+use crate::group::assignor::Partitions;
+use crate::group::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
+use crate::group::classic::member::Member as ClassicMember;
+use crate::group::classic::rebalance;
+use crate::group::context::Context;
+use crate::group::modern::epochs::{Epochs, MemberEpochs};
+use crate::group::modern::progress::{Held, Progress};
+use crate::group::modern::protocol::Records;
+use crate::group::record::Record;
+use crate::runtime::machine::MachineRecord as _;
+use crate::runtime::owned::owned_str;
+
+/// Assignors whose members can do without the user data of an assignment, which librdkafka fills for them too.
+const STOCK_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
+/// A member of a classic group, as its new group knows it.
+struct Moved {
+    id: StrBytes,
+    said: Subscription,
+    has: Partitions,
+}
+
+/// Why a classic group cannot be upgraded. The text completes Kafka's error message.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum UpgradeError {
+    #[error("online upgrade is disabled.")]
+    Disabled,
+    #[error("the group does not use the consumer embedded protocol.")]
+    OtherProtocol,
+    #[error("the group size exceeds the consumer group maximum size.")]
+    TooManyMembers,
+    #[error("the embedded consumer protocol is malformed.")]
+    Malformed,
+    #[error(
+        "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+         assignor before re-attempting the upgrade."
+    )]
+    CustomAssignor,
+    #[error("the subscription of a member does not fit into a record.")]
+    SubscriptionTooLarge,
+}
+
+/// Converts a classic group to a consumer group and writes its records. The new group needs a new assignment at once,
+/// because the leader's assignment, if there is one, does not include the joining member.
+///
+/// # Errors
+/// Returns why the group must remain a classic group. No record has been written in that case.
+pub(crate) fn upgrade(
+    ctx: &mut Context<'_>,
+    classic: &ClassicGroup,
+) -> Result<ConsumerGroup, UpgradeError> {
+    let config = &ctx.config.consumer;
+    if !config.migration.upgrades() {
+        return Err(UpgradeError::Disabled);
+    }
+    if !classic.uses_consumer_protocol() {
+        return Err(UpgradeError::OtherProtocol);
+    }
+    if classic.members.len() > config.max_size {
+        return Err(UpgradeError::TooManyMembers);
+    }
+    let mut moved = Vec::with_capacity(classic.members.len());
+    for member in classic.members.values() {
+        moved.push(read_member(ctx, classic, member)?);
+    }
+    ctx.out.records.push(Record::group(&classic.id, None));
+    let mut group = ConsumerGroup::new(&classic.id);
+    let epoch = classic.generation.max(group.epochs.group);
+    let next = Epochs { group: epoch, ..group.epochs }.next();
+    for member in &moved {
+        group.write(ctx, Consumer::member_record(&classic.id, &member.id, &member.said));
+    }
+    let hash = group.hash_of(ctx.image);
+    group.write(ctx, record::epoch(&classic.id, next, hash));
+    for member in &moved {
+        group.write(ctx, Consumer::target_record(&classic.id, &member.id, &member.has));
+    }
+    group.write(ctx, Consumer::assignment_record(&classic.id, epoch, ctx.now.wall_ms));
+    for Moved { id, has, .. } in moved {
+        // Whatever the leader has assigned: one partition has one reader from now on.
+        let mut assigned = Held::<Uuid>::new();
+        for (topic_id, partitions) in has {
+            let free = partitions.into_iter().filter(|one| group.has_no_owner(topic_id, *one));
+            let free: BTreeMap<i32, i32> = free.map(|one| (one, epoch)).collect();
+            if !free.is_empty() {
+                assigned.insert(topic_id, free);
+            }
+        }
+        let epochs = MemberEpochs { current: epoch, previous: epoch };
+        let progress = Progress { epochs, assigned, ..Progress::default() };
+        group.write(ctx, Consumer::progress_record(&classic.id, &id, &progress));
+    }
+    Ok(group)
+}
+
+/// Has those join again who wait in a group that has gone over.
+pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
+    info!("[GroupId {}] The group goes over to the consumer protocol", classic.id);
+    for (member_id, member) in &classic.members {
+        if let Some(token) = member.awaiting_join {
+            ctx.reply_join_error(token, member_id, ErrorCode::RebalanceInProgress);
+        }
+        if let Some(token) = member.awaiting_sync {
+            ctx.reply_sync_error(token, ErrorCode::RebalanceInProgress);
+        }
+    }
+}
+
+/// Decodes the subscription and the assignment of a classic member.
+fn read_member(
+    ctx: &Context<'_>,
+    group: &ClassicGroup,
+    member: &ClassicMember,
+) -> Result<Moved, UpgradeError> {
+    let protocol = match &group.protocol {
+        Some(protocol) if member.offers(protocol) => member.metadata(protocol),
+        _ => member.protocols.first().ok_or(UpgradeError::Malformed)?.metadata.clone(),
+    };
+    let (subscription, _): (ConsumerProtocolSubscription, _) =
+        decode_with_version(protocol).map_err(|_| UpgradeError::Malformed)?;
+    let assignment: ConsumerProtocolAssignment = if member.assignment.is_empty() {
+        ConsumerProtocolAssignment::default()
+    } else {
+        decode_with_version(member.assignment.clone()).map_err(|_| UpgradeError::Malformed)?.0
+    };
+    // Kafka Streams has its tasks there.
+    let is_stock = group.protocol.as_deref().is_some_and(|name| STOCK_ASSIGNORS.contains(&name));
+    if !is_stock && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
+        return Err(UpgradeError::CustomAssignor);
+    }
+    let has = assignment.assigned_partitions.iter().filter_map(|topic| {
+        let id = ctx.image.topics.by_name(&topic.topic)?.id;
+        Some((id, topic.partitions.iter().copied().collect()))
+    });
+    let protocols = member.protocols.iter();
+    let classic = Classic {
+        session_timeout_ms: member.session_timeout_ms,
+        protocols: protocols.map(|one| (one.name.clone(), one.metadata.clone())).collect(),
+    };
+    let said = Subscription {
+        instance_id: member.instance_id.clone(),
+        rack_id: subscription.rack_id.as_ref().map(owned_str),
+        client_id: member.client.id.clone(),
+        client_host: member.client.host.clone(),
+        topics: Arc::new(subscription.topics.iter().map(owned_str).collect()),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        classic: Some(classic),
+        ..Subscription::default()
+    };
+    let record = Consumer::member_record(&group.id, &member.id, &said);
+    if record.batch_size() > ctx.config.record_bytes_max {
+        return Err(UpgradeError::SubscriptionTooLarge);
+    }
+    Ok(Moved { id: member.id.clone(), said, has: has.collect() })
+}
+
+/// Whether nobody speaks the new protocol any more, so that the group is to go back.
+pub(crate) fn is_to_go_back(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
+    !group.members.is_empty()
+        && group.members.values().all(Member::speaks_classic)
+        && ctx.config.consumer.migration.downgrades()
+        && group.members.len() <= ctx.config.max_size
+}
+
+/// The group in the classic protocol, written down; its members join again. `None` if it has to stay what it is.
+pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<ClassicGroup> {
+    let protocol = common_protocol(group)?;
+    let members = group.members.iter().filter_map(|(id, member)| {
+        let said = &member.said;
+        let classic = said.classic.as_ref()?;
+        let (_, metadata) = classic.protocols.iter().find(|(name, _)| *name == protocol)?;
+        let version = metadata.first_chunk::<2>().map_or(0, |version| i16::from_be_bytes(*version));
+        Some(MemberMetadata {
+            member_id: id.clone(),
+            group_instance_id: said.instance_id.clone(),
+            client_id: said.client_id.clone(),
+            client_host: said.client_host.clone(),
+            rebalance_timeout: said.rebalance_timeout_ms,
+            session_timeout: classic.session_timeout_ms,
+            subscription: metadata.clone(),
+            assignment: assignment(ctx, &group.target(id), version),
+        })
+    });
+    let value = GroupMetadataValue {
+        protocol_type: StrBytes::from_static(CONSUMER_PROTOCOL_TYPE),
+        // Members at this epoch are only told to join again.
+        generation: group.members.values().map(|one| one.progress.epochs.current).max()?,
+        protocol: Some(protocol.clone()),
+        leader: group.members.keys().next().cloned(),
+        // Nobody has settled yet: who loads this has them join again too.
+        current_state_timestamp: -1,
+        members: members.collect(),
+    };
+    let record = Record::group(&group.id, Some(value.clone()));
+    if record.batch_size() > ctx.config.record_bytes_max {
+        return None;
+    }
+    info!("[GroupId {}] The group goes back to the classic protocol", group.id);
+    ctx.out.records.extend(record::tombstones(group));
+    ctx.out.records.push(record);
+    let mut classic = ClassicGroup::new(&group.id);
+    classic.replay(&value);
+    for member in classic.members.values() {
+        ctx.renew_session(&classic.id, member);
+    }
+    let reason = "the last member of the consumer protocol has left";
+    rebalance::prepare(ctx, &mut classic, reason);
+    Some(classic)
+}
+
+/// What all members offer, as the first one prefers it.
+fn common_protocol(group: &ConsumerGroup) -> Option<StrBytes> {
+    let mut offers = group.members.values().filter_map(|one| one.said.classic.as_ref());
+    let first = offers.next()?;
+    let others: Vec<_> = offers.collect();
+    let is_common = |name: &&StrBytes| {
+        others.iter().all(|other| other.protocols.iter().any(|(offered, _)| offered == *name))
+    };
+    first.protocols.iter().map(|(name, _)| name).find(is_common).cloned()
+}

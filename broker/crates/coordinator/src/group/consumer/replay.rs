@@ -1,0 +1,139 @@
+//! What the records of a consumer group say.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol_codec::coordinator_records::consumer_offsets::consumer_group_current_member_assignment::TopicPartitions;
+use protocol_codec::coordinator_records::consumer_offsets::{
+    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, Key, Value,
+};
+use protocol_codec::{StrBytes, Uuid};
+
+use super::group::{ConsumerGroup, Matches};
+use super::member::{Classic, Subscription};
+use crate::group::modern::progress::Progress;
+use crate::group::modern::replay::{self, with_epochs};
+use crate::runtime::owned::{owned_bytes, owned_str};
+
+/// The group that a record of a consumer group belongs to; `None` if it is of another kind.
+pub(super) fn group_of(key: &Key) -> Option<&StrBytes> {
+    match key {
+        Key::ConsumerGroupMetadata(key) => Some(&key.group_id),
+        Key::ConsumerGroupPartitionMetadata(key) => Some(&key.group_id),
+        Key::ConsumerGroupMemberMetadata(key) => Some(&key.group_id),
+        Key::ConsumerGroupTargetAssignmentMetadata(key) => Some(&key.group_id),
+        Key::ConsumerGroupTargetAssignmentMember(key) => Some(&key.group_id),
+        Key::ConsumerGroupCurrentMemberAssignment(key) => Some(&key.group_id),
+        Key::ConsumerGroupRegularExpression(key) => Some(&key.group_id),
+        _ => None,
+    }
+}
+
+impl ConsumerGroup {
+    pub(super) fn replay(&mut self, key: &Key, value: Option<&Value>) {
+        match (key, value) {
+            (Key::ConsumerGroupMetadata(_), Some(Value::ConsumerGroupMetadata(value))) => {
+                self.epochs.group = value.epoch;
+                self.own.metadata_hash = value.metadata_hash;
+            }
+            (Key::ConsumerGroupPartitionMetadata(_), value) => {
+                self.own.has_partition_metadata = value.is_some();
+            }
+            (Key::ConsumerGroupMemberMetadata(key), value) => {
+                let said = match value {
+                    Some(Value::ConsumerGroupMemberMetadata(value)) => {
+                        Some(self.sharing_topics(subscription_of(value)))
+                    }
+                    _ => None,
+                };
+                self.set_said(&key.member_id, said);
+            }
+            (
+                Key::ConsumerGroupTargetAssignmentMetadata(_),
+                Some(Value::ConsumerGroupTargetAssignmentMetadata(value)),
+            ) => self.set_assigned(value.assignment_epoch, value.assignment_timestamp),
+            (Key::ConsumerGroupTargetAssignmentMember(key), value) => {
+                let target = match value {
+                    Some(Value::ConsumerGroupTargetAssignmentMember(value)) => {
+                        let topics = value.topic_partitions.iter();
+                        Some(topics.map(|one| (one.topic_id, set(&one.partitions))).collect())
+                    }
+                    _ => None,
+                };
+                self.set_target(&key.member_id, target);
+            }
+            (Key::ConsumerGroupCurrentMemberAssignment(key), value) => {
+                let progress = match value {
+                    Some(Value::ConsumerGroupCurrentMemberAssignment(value)) => {
+                        Some(progress_of(value))
+                    }
+                    _ => None,
+                };
+                self.set_progress(&key.member_id, progress);
+            }
+            (Key::ConsumerGroupRegularExpression(key), value) => match value {
+                Some(Value::ConsumerGroupRegularExpression(value)) => {
+                    let matches = Matches {
+                        topics: Arc::new(value.topics.iter().map(owned_str).collect()),
+                        version: value.version,
+                        timestamp_ms: value.timestamp,
+                    };
+                    self.own.patterns.insert(owned_str(&key.regular_expression), matches);
+                }
+                _ => drop(self.own.patterns.remove(&key.regular_expression)),
+            },
+            // Tombstones of the group, which goes with them.
+            _ => {}
+        }
+    }
+
+    /// Most groups have one subscription, which is held once.
+    fn sharing_topics(&self, said: Subscription) -> Subscription {
+        let known = self.members.values().next().map(|member| &member.said.topics);
+        match known.filter(|known| **known == said.topics) {
+            Some(known) => Subscription { topics: Arc::clone(known), ..said },
+            None => said,
+        }
+    }
+}
+
+fn subscription_of(value: &ConsumerGroupMemberMetadataValue) -> Subscription {
+    let classic = value.classic_member_metadata.as_ref().map(|classic| {
+        let protocols = classic.supported_protocols.iter();
+        Classic {
+            session_timeout_ms: classic.session_timeout_ms,
+            protocols: protocols
+                .map(|one| (owned_str(&one.name), owned_bytes(&one.metadata)))
+                .collect(),
+        }
+    });
+    Subscription {
+        instance_id: value.instance_id.as_ref().map(owned_str),
+        rack_id: value.rack_id.as_ref().map(owned_str),
+        client_id: owned_str(&value.client_id),
+        client_host: owned_str(&value.client_host),
+        topics: Arc::new(value.subscribed_topic_names.iter().map(owned_str).collect()),
+        pattern: value.subscribed_topic_regex.as_ref().map(owned_str),
+        rebalance_timeout_ms: value.rebalance_timeout_ms,
+        assignor: value.server_assignor.as_ref().map(owned_str),
+        classic,
+    }
+}
+
+fn progress_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Progress<Uuid> {
+    let epoch = value.member_epoch;
+    let held = |topics: &[TopicPartitions]| {
+        let topics = topics.iter().map(|one| {
+            let epochs = one.assignment_epochs.as_deref();
+            (one.topic_id, with_epochs(&one.partitions, epochs, epoch))
+        });
+        topics.collect()
+    };
+    let assigned = held(&value.assigned_partitions);
+    let revoking = held(&value.partitions_pending_revocation);
+    replay::progress((epoch, value.previous_member_epoch), value.state, assigned, revoking)
+}
+
+fn set(partitions: &[i32]) -> BTreeSet<i32> {
+    partitions.iter().copied().collect()
+}

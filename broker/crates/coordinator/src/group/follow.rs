@@ -1,0 +1,105 @@
+//! Following the metadata: which groups are coordinated here, and whose offsets go.
+
+use std::sync::Arc;
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use controller::{MetadataDelta, MetadataImage};
+use protocol_codec::StrBytes;
+
+use super::GroupCoordinator;
+use super::event::{DeletedTopic, Event};
+
+impl GroupCoordinator {
+    /// Takes over what the metadata says, as the broker of this id. To be called for every delta,
+    /// after the replicas have followed it. Does not wait for anything.
+    pub fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
+        self.follow_leaders(delta, image, node_id);
+        let gone = delta.topics_deleted.iter().filter(|(_, topic)| &*topic.name != OFFSETS_TOPIC);
+        let gone: Vec<DeletedTopic> = gone
+            .map(|(id, topic)| DeletedTopic { name: StrBytes::from(&*topic.name), id: *id })
+            .collect();
+        if !gone.is_empty() {
+            self.tell_all(|| Event::TopicsDeleted(gone.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller::image::record::PartitionChange;
+    use controller::image::topics::PartitionRegistration;
+    use controller::{LogPosition, MetadataRecord};
+    use protocol_codec::{ErrorCode, Uuid};
+
+    use super::*;
+    use crate::group::GroupConfig;
+    use crate::runtime::Now;
+    use crate::runtime::log::memory::MemoryLog;
+
+    const HERE: i32 = 1;
+    const ELSEWHERE: i32 = 2;
+
+    struct Cluster {
+        image: Arc<MetadataImage>,
+        coordinator: GroupCoordinator,
+    }
+
+    impl Cluster {
+        fn change(&mut self, records: &[MetadataRecord]) {
+            let image = controller::apply(&self.image, LogPosition::default(), records).unwrap();
+            let delta = MetadataDelta::between(&self.image, &image);
+            self.image = Arc::new(image);
+            self.coordinator.apply(&delta, &self.image, HERE);
+        }
+
+        /// What a request about a group in this partition is told at once.
+        fn told(&self, partition: i32) -> ErrorCode {
+            let mut ids = (0..).map(|n| format!("group-{n}"));
+            let id = ids.find(|id| self.coordinator.partition_for(id) == partition).unwrap();
+            let event = |token| Event::DescribeGroups(token, 6, vec![id.as_str().into()]);
+            self.coordinator.submit(&id, event).err().unwrap_or(ErrorCode::None)
+        }
+    }
+
+    fn registration(leader: i32) -> PartitionRegistration {
+        PartitionRegistration { leader, replicas: vec![leader], ..Default::default() }
+    }
+
+    #[test]
+    fn leadership_and_deletion_are_followed() {
+        let clock = Arc::new(|| Now { ms: 0, wall_ms: 0 });
+        let log = Arc::new(MemoryLog::default());
+        let coordinator = GroupCoordinator::new(GroupConfig::default(), log, clock);
+        let mut cluster = Cluster { image: Arc::default(), coordinator };
+        assert_eq!(cluster.told(0), ErrorCode::NotCoordinator);
+
+        let topic_id = Uuid::ONE;
+        cluster.change(&[
+            MetadataRecord::Topic { name: OFFSETS_TOPIC.into(), topic_id },
+            MetadataRecord::Partition {
+                topic_id,
+                partition_id: 0,
+                registration: registration(HERE),
+            },
+            MetadataRecord::Partition {
+                topic_id,
+                partition_id: 1,
+                registration: registration(ELSEWHERE),
+            },
+        ]);
+        assert_eq!(cluster.told(0), ErrorCode::None);
+        assert_eq!(cluster.told(1), ErrorCode::NotCoordinator);
+
+        let lead = |partition_id, leader| {
+            let leader = Some(leader);
+            let change = PartitionChange { topic_id, partition_id, leader, ..Default::default() };
+            MetadataRecord::PartitionChange(change)
+        };
+        cluster.change(&[lead(0, ELSEWHERE), lead(1, HERE)]);
+        assert_eq!(cluster.told(0), ErrorCode::NotCoordinator);
+        assert_eq!(cluster.told(1), ErrorCode::None);
+
+        cluster.change(&[MetadataRecord::RemoveTopic { topic_id }]);
+        assert_eq!(cluster.told(1), ErrorCode::NotCoordinator);
+    }
+}

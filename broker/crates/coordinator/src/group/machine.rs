@@ -1,0 +1,395 @@
+//! The groups of one partition of `__consumer_offsets`: see [`crate::coordinator::machine`].
+//!
+//! Invariants, checked after every event in debug builds: those of each group
+//! ([`super::classic::group`]); every offset has its group; every group with members has timers.
+
+/// What an operation on a group may touch, out of the machine's parts.
+macro_rules! context {
+    ($machine:ident, $now:expr, $out:expr) => {
+        $crate::group::context::Context {
+            now: $now,
+            config: &$machine.config,
+            image: &$machine.image,
+            timers: &mut $machine.timers,
+            charges: &mut $machine.charges,
+            out: &mut *$out,
+        }
+    };
+}
+
+mod charging;
+mod committing;
+mod consumers;
+mod members;
+mod modern;
+mod shares;
+mod streams;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use controller::MetadataImage;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::heartbeat;
+use storage::Verifications;
+
+use super::GroupConfig;
+use super::charges::{Change, Charges};
+use super::classic::group::ClassicGroup;
+use super::classic::{rebalance, session};
+use super::consumer::group::ConsumerGroup;
+use super::event::{Answer, Event, Now, Outcome};
+use super::kind::Group;
+use super::modern::leaving::watch;
+use super::offsets::producers::Producers;
+use super::offsets::{self, Offsets};
+use super::order::Order;
+use super::record::Record;
+use super::share::group::ShareGroup;
+use super::streams::group::StreamsGroup;
+use super::timer::{TimerKey, Timers};
+use super::view::GroupView;
+use crate::runtime::budget::Owner;
+use crate::runtime::owned::owned_str;
+use crate::runtime::{Limits, StateMachine};
+
+#[derive(Debug)]
+pub struct Machine {
+    config: Arc<GroupConfig>,
+    /// Of topics, brokers and settings no group asks anybody.
+    image: Arc<MetadataImage>,
+    /// Ordered, as the offsets are: the same events make the same records, in every run.
+    groups: BTreeMap<StrBytes, Group>,
+    offsets: Offsets,
+    producers: Producers,
+    /// Transactions that are about to begin here.
+    verifications: Verifications,
+    timers: Timers,
+    charges: Charges,
+}
+
+impl StateMachine for Machine {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+
+    type Config = GroupConfig;
+    type Record = Record;
+    type Event = Event;
+    type Answer = Answer;
+    type Order = Order;
+
+    fn limits(config: &GroupConfig) -> Limits {
+        let partition_count = config.offsets_topic_partitions;
+        Limits { partition_count, batch_bytes_max: config.record_bytes_max }
+    }
+
+    fn new(config: Arc<GroupConfig>) -> Self {
+        Self {
+            charges: Charges::new(Arc::clone(&config.budget)),
+            config,
+            image: Arc::default(),
+            groups: BTreeMap::new(),
+            offsets: Offsets::default(),
+            producers: Producers::default(),
+            verifications: Verifications::default(),
+            timers: Timers::default(),
+        }
+    }
+
+    fn replay(&mut self, record: &Record) {
+        match record {
+            Record::Offset { key, value: Some(value) } => {
+                self.group_entry(&key.group);
+                self.offsets.commit(key, value);
+            }
+            Record::Offset { key, value: None } => self.offsets.delete(key),
+            Record::Group { key, value: Some(value) } => {
+                self.group_entry(&key.group).become_classic().replay(value);
+            }
+            Record::Group { key, value: None } => self.forget_group(&key.group),
+            Record::Modern { key, value } => self.replay_modern(key, value.as_ref()),
+        }
+    }
+
+    fn replay_pending(&mut self, producer_id: i64, producer_epoch: i16, record: Record) {
+        match record {
+            Record::Offset { key, value: Some(value) } => {
+                self.group_entry(&key.group);
+                self.offsets.commit_pending((producer_id, producer_epoch), &key, &value);
+            }
+            // No transaction writes these: they count at once.
+            Record::Offset { value: None, .. } | Record::Group { .. } | Record::Modern { .. } => {
+                self.replay(&record);
+            }
+        }
+    }
+
+    fn replay_end(&mut self, producer_id: i64, committed: bool) {
+        for group_id in self.offsets.end_transaction(producer_id, committed) {
+            self.charges.mark(&group_id, Change::Offsets);
+            if committed {
+                self.group_entry(&group_id);
+            }
+        }
+    }
+
+    fn learn(&mut self, now: Now, image: &Arc<MetadataImage>) {
+        if image.last_applied < self.image.last_applied {
+            return;
+        }
+        self.image = Arc::clone(image);
+        if self.groups.values().any(|group| group.classic().is_none()) {
+            self.timers.set(TimerKey::Refresh, now.ms);
+        }
+    }
+
+    /// The members found in the log have a session timeout from now to show that they live.
+    fn on_loaded(&mut self, now: Now) -> Outcome {
+        let mut out = Outcome::default();
+        let mut ctx = context!(self, now, &mut out);
+        for group in self.groups.values() {
+            match group {
+                Group::Consumer(group) => watch(&mut ctx, group),
+                Group::Streams(group) => watch(&mut ctx, group),
+                Group::Share(group) => watch(&mut ctx, group),
+                Group::Classic(_) => {}
+            }
+        }
+        for group in self.groups.values_mut().filter_map(Group::classic_mut) {
+            for member in group.members.values() {
+                ctx.renew_session(&group.id, member);
+            }
+            if group.members.len() > ctx.config.max_size {
+                let reason = "the loaded group is larger than group.max.size allows";
+                rebalance::prepare(&mut ctx, group, reason);
+            } else if !group.members.is_empty() && group.state_timestamp_ms.is_none() {
+                let reason = "the loaded group had not settled yet";
+                rebalance::prepare(&mut ctx, group, reason);
+            }
+        }
+        let out = self.finish(now, out, 0);
+        self.mark_all_groups();
+        self.update_charges(out)
+    }
+
+    fn handle(&mut self, now: Now, event: Event) -> Outcome {
+        self.handle_for(now, None, event)
+    }
+
+    fn handle_for(&mut self, now: Now, requester: Owner, event: Event) -> Outcome {
+        self.charges.requester = requester;
+        self.mark_event(&event);
+        let out = self.dispatch(now, event);
+        self.update_charges(out)
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.timers.next_deadline()
+    }
+
+    fn on_time(&mut self, now: Now) -> Outcome {
+        let mut out = Outcome::default();
+        while let Some(timer) = self.timers.pop_due(now.ms) {
+            let before = out.records.len();
+            let is_replayed = timer.is_replayed_when_written(&self.groups);
+            self.mark_timer(&timer);
+            self.on_timer(now, &mut out, timer);
+            let replayed = if is_replayed { out.records.len() } else { before };
+            out = self.finish(now, out, replayed);
+        }
+        self.update_charges(out)
+    }
+}
+
+impl Machine {
+    #[allow(clippy::too_many_lines, reason = "one arm for each event")]
+    fn dispatch(&mut self, now: Now, event: Event) -> Outcome {
+        let mut out = Outcome::default();
+        let is_replayed = event.is_replayed_when_written(&self.groups);
+        match event {
+            Event::Join(token, join) => return self.join(now, token, &join),
+            Event::Sync(token, request) => self.sync(now, &mut out, token, &request),
+            Event::Heartbeat(token, request) => self.heartbeat(now, &mut out, token, &request),
+            Event::Leave(token, request) => self.leave(now, &mut out, token, &request),
+            Event::OffsetCommit(token, version, request) => {
+                self.commit(now, &mut out, token, version, &request);
+            }
+            Event::TxnOffsetCommit(token, commit) => {
+                return self.commit_in_transaction(now, token, &commit);
+            }
+            Event::EndTransaction(token, end) => self.end_transaction(&mut out, token, end),
+            Event::OffsetFetch(token, request) => out.reply(token, self.fetch(&request)),
+            Event::OffsetDelete(token, request) => {
+                self.delete_offsets(now, &mut out, token, &request);
+            }
+            Event::DescribeGroups(token, version, group_ids) => {
+                out.reply(token, self.describe_groups(version, &group_ids));
+            }
+            Event::ListGroups(token) => out.reply(token, self.list_groups()),
+            Event::DeleteGroups(token, group_ids) => {
+                self.delete_groups(now, &mut out, token, &group_ids);
+            }
+            Event::ConsumerHeartbeat(token, beat) => {
+                self.consumer_heartbeat(now, &mut out, token, &beat);
+            }
+            Event::DescribeConsumers(token, group_ids) => {
+                let describe = |group: &ConsumerGroup| group.describe(&self.config, &self.image);
+                out.reply(token, Answer::DescribeConsumers(self.describe(&group_ids, describe)));
+            }
+            Event::Heard { token, group_id, member_id } => {
+                self.hear(now, &mut out, &group_id, &member_id);
+                out.reply(token, Answer::Heartbeat(heartbeat::Response::default()));
+            }
+            Event::StreamsHeartbeat(token, beat) => {
+                self.streams_heartbeat(now, &mut out, token, &beat);
+            }
+            Event::DescribeStreams(token, group_ids) => {
+                let described = self.describe(&group_ids, StreamsGroup::describe);
+                out.reply(token, Answer::DescribeStreams(described));
+            }
+            Event::ShareHeartbeat(token, beat) => {
+                self.share_heartbeat(now, &mut out, token, &beat);
+            }
+            Event::DescribeShares(token, group_ids) => {
+                let describe = |group: &ShareGroup| group.describe(&self.image);
+                out.reply(token, Answer::DescribeShares(self.describe(&group_ids, describe)));
+            }
+            Event::ShareStates { token, group_id, is_change } => {
+                out.reply(token, Answer::ShareStates(self.share_states(&group_id, is_change)));
+            }
+            Event::ForgetShares(token, group_id, topics, deletion) => {
+                let states = self.forget_shares(now, &mut out, &group_id, &topics, deletion);
+                out.reply(token, Answer::ShareStates(states));
+            }
+            Event::RaiseShareEpoch(token, group_id, partitions) => {
+                let states = self.raise_share_epoch(now, &mut out, &group_id, &partitions);
+                out.reply(token, Answer::ShareStates(states));
+            }
+            Event::BeginShares(token, group_id, places) => {
+                let states = self.begin_shares(now, &mut out, &group_id, &places);
+                out.reply(token, Answer::ShareStates(states));
+            }
+            Event::Solved { group_id, epoch, solution } => {
+                self.solved(now, &mut out, &group_id, epoch, solution);
+            }
+            Event::TopicsDeleted(topics) => {
+                let mut ctx = context!(self, now, &mut out);
+                offsets::delete::delete_of_topics(&mut ctx, &self.offsets, &topics);
+            }
+        }
+        let replayed = if is_replayed { out.records.len() } else { 0 };
+        self.finish(now, out, replayed)
+    }
+
+    pub(super) fn views(&self) -> impl Iterator<Item = GroupView<'_>> {
+        self.groups.iter().map(|(id, group)| GroupView::new(group, self.offsets.group(id)))
+    }
+
+    pub(super) fn offsets(&self) -> &Offsets {
+        &self.offsets
+    }
+
+    fn on_timer(&mut self, now: Now, out: &mut Outcome, timer: TimerKey) {
+        match timer {
+            TimerKey::Session { group, member } => match self.groups.get_mut(&group) {
+                Some(Group::Classic(group)) => {
+                    session::on_session_timer(&mut context!(self, now, out), group, &member);
+                }
+                _ => self.expire_member(now, out, &group, &member, "the member session expired."),
+            },
+            TimerKey::Join { group } => {
+                if let Some(Group::Classic(group)) = self.groups.get_mut(&group) {
+                    rebalance::on_join_timer(&mut context!(self, now, out), group);
+                }
+            }
+            TimerKey::Sync { group } => {
+                if let Some(Group::Classic(group)) = self.groups.get_mut(&group) {
+                    session::on_sync_timer(&mut context!(self, now, out), group);
+                }
+            }
+            TimerKey::Revocation { group, member } => {
+                let reason = "it has not given up its partitions within the rebalance timeout.";
+                self.expire_member(now, out, &group, &member, reason);
+            }
+            TimerKey::Assignment { group } | TimerKey::InitialRebalance { group } => {
+                self.assign(now, out, &group);
+            }
+            TimerKey::Refresh => self.refresh(now, out),
+            TimerKey::Cleanup => self.clean_up(now, out),
+        }
+    }
+
+    /// The group of an offset, made now if it is not there yet.
+    fn group_entry(&mut self, group_id: &StrBytes) -> &mut Group {
+        self.groups.entry(owned_str(group_id)).or_insert_with_key(Group::simple)
+    }
+
+    fn forget_group(&mut self, group_id: &StrBytes) {
+        self.timers.cancel(&TimerKey::Assignment { group: group_id.clone() });
+        self.timers.cancel(&TimerKey::InitialRebalance { group: group_id.clone() });
+        match self.groups.remove(group_id) {
+            Some(Group::Classic(group)) => self.forget_classic(&group),
+            Some(Group::Consumer(group)) => self.forget_members(&group.id, group.members.keys()),
+            Some(Group::Streams(group)) => self.forget_members(&group.id, group.members.keys()),
+            Some(Group::Share(group)) => self.forget_members(&group.id, group.members.keys()),
+            None => {}
+        }
+        let has_offsets = self.offsets.group(group_id).is_some()
+            || self.offsets.pending_of(group_id).next().is_some();
+        if has_offsets {
+            // It changes its kind, and its offsets stay.
+            self.group_entry(group_id);
+        }
+    }
+
+    /// Ends the timers of members of the newer protocols.
+    fn forget_members<'a>(
+        &mut self,
+        group_id: &StrBytes,
+        members: impl Iterator<Item = &'a StrBytes>,
+    ) {
+        for member in members {
+            let (group, member) = (group_id.clone(), member.clone());
+            self.timers.cancel(&TimerKey::Session { group: group.clone(), member: member.clone() });
+            self.timers.cancel(&TimerKey::Revocation { group, member });
+        }
+    }
+
+    fn forget_classic(&mut self, group: &ClassicGroup) {
+        self.timers.cancel(&TimerKey::Join { group: group.id.clone() });
+        self.timers.cancel(&TimerKey::Sync { group: group.id.clone() });
+        for member in group.members.keys().chain(&group.pending_join) {
+            let key = TimerKey::Session { group: group.id.clone(), member: member.clone() };
+            self.timers.cancel(&key);
+        }
+    }
+
+    /// Ends every event: replays the records it made (from `replayed` on), arms the clean-up.
+    fn finish(&mut self, now: Now, out: Outcome, replayed: usize) -> Outcome {
+        for record in out.records.iter().skip(replayed) {
+            self.replay(record);
+        }
+        if self.groups.is_empty() {
+            self.timers.cancel(&TimerKey::Cleanup);
+        } else if !self.timers.is_set(&TimerKey::Cleanup) {
+            let at_ms = now.ms.saturating_add(self.config.retention_check_interval_ms);
+            self.timers.set(TimerKey::Cleanup, at_ms);
+        }
+        if cfg!(debug_assertions) {
+            self.check();
+        }
+        out
+    }
+
+    fn check(&self) {
+        for (group_id, group) in &self.groups {
+            assert_eq!(group_id, group.id());
+            group.check();
+        }
+        for (group_id, _) in self.offsets.groups() {
+            assert!(self.groups.contains_key(group_id), "an offset has its group");
+        }
+    }
+}

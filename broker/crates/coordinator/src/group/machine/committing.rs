@@ -1,0 +1,186 @@
+//! Offsets: committed at once or in a transaction, fetched, expired, and deleted with their group. What operators ask.
+
+use protocol_codec::messages::{offset_commit, offset_delete};
+use protocol_codec::{ErrorCode, StrBytes};
+use storage::{EndTransaction, ProducerBatch};
+use tracing::info;
+
+use super::Machine;
+use crate::group::describe;
+use crate::group::event::{Answer, Now, OffsetFetch, Outcome, Token, TxnCommit};
+use crate::group::kind::Group;
+use crate::group::offsets;
+use crate::group::record::STRING_BYTES_MAX;
+use crate::runtime::StateMachine;
+use crate::runtime::machine::Entry;
+
+impl Machine {
+    pub(super) fn commit(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        version: i16,
+        request: &offset_commit::Request,
+    ) {
+        let mut ctx = context!(self, now, out);
+        let admitted = if request.group_id.len() > STRING_BYTES_MAX {
+            Err(ErrorCode::InvalidGroupId)
+        } else {
+            match self.groups.get(&request.group_id) {
+                Some(Group::Consumer(group)) => group.admit_commit(Some(version), request),
+                Some(Group::Streams(group)) => group.admit_commit(Some(version), request),
+                Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
+                group => {
+                    let group = group.and_then(Group::classic);
+                    offsets::commit::admit(&mut ctx, group, version, request)
+                }
+            }
+        };
+        let response = self.write_offsets(now, out, admitted, request);
+        out.reply(token, Answer::OffsetCommit(response));
+    }
+
+    /// Its records count when the transaction is committed.
+    pub(super) fn commit_in_transaction(
+        &mut self,
+        now: Now,
+        token: Token,
+        commit: &TxnCommit,
+    ) -> Outcome {
+        let mut out = Outcome::default();
+        let TxnCommit { producer_id, producer_epoch, version, verification, request } = commit;
+        let batch = ProducerBatch::of_coordinator(*producer_id, *producer_epoch);
+        let goes_on = self.offsets.has_transaction(*producer_id, *producer_epoch);
+        if !goes_on && !self.verifications.admits(&batch, *verification) {
+            out.reply(token, Answer::Unverified(self.verifications.begin(&batch)));
+            return out;
+        }
+        let admitted = if request.group_id.len() > STRING_BYTES_MAX {
+            Err(ErrorCode::InvalidGroupId)
+        } else {
+            let admitted = match self.groups.get(&request.group_id) {
+                Some(Group::Consumer(group)) => group.admit_commit(None, request),
+                Some(Group::Streams(group)) => group.admit_commit(None, request),
+                Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
+                group => {
+                    let group = group.and_then(Group::classic);
+                    offsets::commit::admit_transactional(group, *version, request)
+                }
+            };
+            admitted
+                .map_err(|error| offsets::commit::in_transaction(error, *version))
+                .and_then(|()| {
+                    let pending = offsets::commit::pending_size(request);
+                    let admitted = self.charges.admit(&request.group_id, pending);
+                    admitted.map_err(|_| ErrorCode::InvalidCommitOffsetSize)
+                })
+                .and_then(|()| self.producers.admit_commit(*producer_id, *producer_epoch))
+        };
+        let response = self.write_offsets(now, &mut out, admitted, request);
+        out.reply(token, Answer::OffsetCommit(response));
+        let (producer_id, producer_epoch) = (*producer_id, *producer_epoch);
+        out.entry = Entry::InTransaction { producer_id, producer_epoch };
+        if !out.records.is_empty() {
+            self.verifications.end(producer_id);
+        }
+        for record in &out.records {
+            self.replay_pending(producer_id, producer_epoch, record.clone());
+        }
+        let replayed = out.records.len();
+        self.finish(now, out, replayed)
+    }
+
+    fn write_offsets(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        admitted: Result<(), ErrorCode>,
+        request: &offset_commit::Request,
+    ) -> offset_commit::Response {
+        if let Err(error) = admitted {
+            return offsets::commit::error_response(request, error);
+        }
+        let committed = self.offsets.group(&request.group_id);
+        let is_new_group = committed.is_none() && !self.groups.contains_key(&request.group_id);
+        offsets::commit::commit(&mut context!(self, now, out), is_new_group, committed, request)
+    }
+
+    pub(super) fn end_transaction(&mut self, out: &mut Outcome, token: Token, end: EndTransaction) {
+        let admitted = self.producers.admit_end(&end);
+        if admitted.is_ok() {
+            self.verifications.end(end.producer_id);
+            self.replay_end(end.producer_id, end.marker.committed);
+            out.entry = Entry::End(end);
+        }
+        out.reply(token, Answer::TransactionEnded(admitted));
+    }
+
+    pub(super) fn fetch(&self, request: &OffsetFetch) -> Answer {
+        let admitted = match self.groups.get(&request.group_id) {
+            Some(Group::Consumer(group)) => group.admit_fetch(request),
+            Some(Group::Streams(group)) => group.admit_fetch(request),
+            _ => Ok(()),
+        };
+        Answer::OffsetFetch(match admitted {
+            Ok(()) => offsets::fetch::fetch(&self.offsets, request),
+            Err(error) => offsets::fetch::refused(&request.group_id, error),
+        })
+    }
+
+    pub(super) fn describe_groups(&self, version: i16, group_ids: &[StrBytes]) -> Answer {
+        let describe =
+            |id| describe::describe(&self.config, &self.image, self.groups.get(id), id, version);
+        Answer::DescribeGroups(group_ids.iter().map(describe).collect())
+    }
+
+    pub(super) fn list_groups(&self) -> Answer {
+        Answer::ListGroups(describe::list(self.groups.values()))
+    }
+
+    pub(super) fn delete_offsets(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        request: &offset_delete::Request,
+    ) {
+        let group = self.groups.get(&request.group_id);
+        let mut ctx = context!(self, now, out);
+        let response = offsets::delete::delete(&mut ctx, group, &self.offsets, request);
+        out.reply(token, Answer::OffsetDelete(response));
+    }
+
+    pub(super) fn delete_groups(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        group_ids: &[StrBytes],
+    ) {
+        let mut ctx = context!(self, now, out);
+        let mut results = Vec::with_capacity(group_ids.len());
+        for group_id in group_ids {
+            let error = describe::may_delete(self.groups.get(group_id));
+            if error == ErrorCode::None {
+                offsets::delete::delete_all(&mut ctx, &self.offsets, group_id);
+                let group = self.groups.get(group_id);
+                ctx.out.records.extend(group.map(Group::tombstones).unwrap_or_default());
+                info!("The group {group_id} was deleted");
+            }
+            results.push(describe::delete_result(group_id, error));
+        }
+        out.reply(token, Answer::DeleteGroups(results));
+    }
+
+    /// Expires offsets, and removes groups that have neither members nor offsets left.
+    pub(super) fn clean_up(&mut self, now: Now, out: &mut Outcome) {
+        let mut ctx = context!(self, now, out);
+        for group in self.groups.values() {
+            let nothing_left = offsets::expire::expire(&mut ctx, group, &self.offsets);
+            if nothing_left && group.is_idle() {
+                ctx.out.records.extend(group.tombstones());
+            }
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Groups of the newer protocols: how a heartbeat finds its group, and what time and others do to them.
+
+use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::Machine;
+use crate::group::consumer::group::Consumer;
+use crate::group::context::Context;
+use crate::group::described::Described;
+use crate::group::event::{Now, Outcome};
+use crate::group::kind::{Group, Kind};
+use crate::group::modern::assigning::{ask, solved};
+use crate::group::modern::epochs::JOINS;
+use crate::group::modern::group::ModernGroup;
+use crate::group::modern::leaving::expire;
+use crate::group::modern::protocol::Protocol;
+use crate::group::modern::refusal::Refusal;
+use crate::group::order::Solution;
+use crate::group::share::group::Share;
+use crate::group::streams::group::Streams;
+use crate::group::{consumer, share, size, streams};
+use crate::runtime::owned::owned_str;
+
+impl Machine {
+    /// Has `take` take a heartbeat for its group, which is made if the member joins and there is none yet. Everything
+    /// that it writes counts already.
+    pub(super) fn beat<P: Kind>(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        (group_id, member_epoch): (&StrBytes, i32),
+        take: impl FnOnce(&mut Context<'_>, &mut ModernGroup<P>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let mut ctx = context!(self, now, out);
+        let joins = member_epoch == JOINS;
+        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        match self.groups.get_mut(group_id) {
+            Some(any) => {
+                let may_go = joins && any.gives_way();
+                if let Some(group) = P::of_mut(any) {
+                    return take(&mut ctx, group);
+                }
+                if !may_go {
+                    return not_found(format!("Group {group_id} is not a {} group.", P::NAME));
+                }
+            }
+            // In Kafka's words, which are not the same for both.
+            None if member_epoch > JOINS => {
+                let (first, rest) = P::NAME.split_at(1);
+                let first = first.to_uppercase();
+                return not_found(format!("{first}{rest} group {group_id} not found."));
+            }
+            None if !joins => return not_found(format!("Group {group_id} not found.")),
+            None => {}
+        }
+        if !self.groups.contains_key(group_id) {
+            ctx.charges.admit(group_id, size::empty_group(group_id))?;
+        }
+        let mut group = ModernGroup::new(group_id);
+        take(&mut ctx, &mut group)?;
+        let tombstones = self.groups.get(group_id).map(Group::tombstones).unwrap_or_default();
+        ctx.out.records.splice(0..0, tombstones);
+        self.groups.insert(group.id.clone(), P::into_group(group));
+        Ok(())
+    }
+
+    /// A heartbeat that could not be answered counts as a sign of life.
+    pub(super) fn hear(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        member_id: &StrBytes,
+    ) {
+        fn hear<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>, member_id: &StrBytes) {
+            if let Some(member) = group.members.get(member_id) {
+                let of_classic = P::classic_session_timeout_ms(&member.said);
+                let session_timeout_ms =
+                    of_classic.unwrap_or_else(|| P::session_timeout_ms(ctx, &group.id));
+                ctx.set_session(&group.id, member_id, session_timeout_ms);
+            }
+        }
+        let mut ctx = context!(self, now, out);
+        match self.groups.get(group_id) {
+            Some(Group::Consumer(group)) => hear(&mut ctx, group, member_id),
+            Some(Group::Streams(group)) => hear(&mut ctx, group, member_id),
+            Some(Group::Share(group)) => hear(&mut ctx, group, member_id),
+            Some(Group::Classic(_)) | None => {}
+        }
+    }
+
+    /// A group has kept its assignment for long enough.
+    pub(super) fn assign(&mut self, now: Now, out: &mut Outcome, group_id: &StrBytes) {
+        let mut ctx = context!(self, now, out);
+        match self.groups.get_mut(group_id) {
+            Some(Group::Consumer(group)) => ask(&mut ctx, group),
+            Some(Group::Streams(group)) => ask(&mut ctx, group),
+            Some(Group::Share(group)) => ask(&mut ctx, group),
+            Some(Group::Classic(_)) | None => {}
+        }
+    }
+
+    /// Somebody has done what a group has asked for.
+    pub(super) fn solved(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        epoch: i32,
+        solution: Option<Solution>,
+    ) {
+        let mut ctx = context!(self, now, out);
+        match self.groups.get_mut(group_id) {
+            Some(Group::Consumer(group)) => solved(&mut ctx, group, epoch, solution),
+            Some(Group::Streams(group)) => solved(&mut ctx, group, epoch, solution),
+            Some(Group::Share(group)) => solved(&mut ctx, group, epoch, solution),
+            Some(Group::Classic(_)) | None => {}
+        }
+    }
+
+    /// Each group of this protocol as `describe` shows it, in the order of the ids.
+    pub(super) fn describe<P: Kind, D: Described>(
+        &self,
+        group_ids: &[StrBytes],
+        describe: impl Fn(&ModernGroup<P>) -> D,
+    ) -> Vec<D> {
+        let describe = |group_id: &StrBytes| {
+            let found = self.groups.get(group_id);
+            if let Some(group) = found.and_then(P::of) {
+                return describe(group);
+            }
+            let message = match found {
+                Some(_) => format!("Group {group_id} is not a {} group.", P::NAME),
+                None => format!("Group {group_id} not found."),
+            };
+            D::because(group_id.clone(), ErrorCode::GroupIdNotFound, &message)
+        };
+        group_ids.iter().map(describe).collect()
+    }
+
+    /// Topics, brokers or settings have changed, or the log has just been loaded.
+    pub(super) fn refresh(&mut self, now: Now, out: &mut Outcome) {
+        let mut ctx = context!(self, now, out);
+        for group in self.groups.values_mut() {
+            match group {
+                Group::Consumer(group) => consumer::assigning::refresh(&mut ctx, group),
+                Group::Streams(group) => streams::assigning::refresh(&mut ctx, group),
+                Group::Share(group) => share::assigning::refresh(&mut ctx, group),
+                Group::Classic(_) => {}
+            }
+        }
+    }
+
+    /// The time of a member is over.
+    pub(super) fn expire_member(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        member_id: &StrBytes,
+        reason: &str,
+    ) {
+        let mut ctx = context!(self, now, out);
+        match self.groups.get_mut(group_id) {
+            Some(Group::Consumer(group)) => {
+                expire(&mut ctx, group, member_id, reason);
+                self.downgrade(now, out, group_id);
+            }
+            Some(Group::Streams(group)) => expire(&mut ctx, group, member_id, reason),
+            Some(Group::Share(group)) => expire(&mut ctx, group, member_id, reason),
+            Some(Group::Classic(_)) | None => {}
+        }
+    }
+
+    /// Kinds that this release does not serve are passed over.
+    pub(super) fn replay_modern(&mut self, key: &Key, value: Option<&Value>) {
+        let _is_known = self.replay_of::<Consumer>(key, value)
+            || self.replay_of::<Streams>(key, value)
+            || self.replay_of::<Share>(key, value);
+    }
+
+    /// Whether it was a record of this protocol.
+    fn replay_of<P: Kind>(&mut self, key: &Key, value: Option<&Value>) -> bool {
+        let Some(group_id) = P::group_of(key) else { return false };
+        let is_of_group = matches!(
+            key,
+            Key::ConsumerGroupMetadata(_)
+                | Key::StreamsGroupMetadata(_)
+                | Key::ShareGroupMetadata(_)
+        );
+        match self.groups.get_mut(group_id).and_then(P::of_mut) {
+            Some(_) if is_of_group && value.is_none() => self.forget_group(group_id),
+            Some(group) => P::replay(group, key, value),
+            // What is left of a group that is gone.
+            None if value.is_none() => {}
+            None => {
+                let mut group = ModernGroup::<P>::new(group_id);
+                P::replay(&mut group, key, value);
+                self.groups.insert(owned_str(group_id), P::into_group(group));
+            }
+        }
+        true
+    }
+}

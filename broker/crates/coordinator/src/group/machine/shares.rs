@@ -1,0 +1,156 @@
+//! Share groups: heartbeats, and what administrators do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use super::Machine;
+use crate::group::event::{Answer, Now, Outcome, Token};
+use crate::group::kind::Group;
+use crate::group::modern::assigning::ask;
+use crate::group::modern::epochs::JOINS;
+use crate::group::modern::refusal::Refusal;
+use crate::group::record::STRING_BYTES_MAX;
+use crate::group::share::assigning::{raise_epoch, refuse};
+use crate::group::share::group::{ShareGroup, States};
+use crate::group::share::heartbeat::{Beat, heartbeat, leave};
+use crate::group::share::states::{self, Begun, Deletion, StatesError};
+use crate::group::size;
+use crate::runtime::owned::owned_str;
+
+impl Machine {
+    /// Everything that it writes counts already.
+    pub(super) fn share_heartbeat(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        beat: &Beat,
+    ) {
+        if let Err(refusal) = self.take_share_beat(now, out, token, beat) {
+            refuse(&mut context!(self, now, out), token, &refusal);
+        }
+    }
+
+    fn take_share_beat(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        beat: &Beat,
+    ) -> Result<(), Refusal> {
+        let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
+        // As in Kafka it takes the place of no other group, not even of one that nobody needs any more.
+        if self.groups.get(group_id).is_some_and(|group| !matches!(group, Group::Share(_))) {
+            let message = format!("Group {group_id} is not a share group.");
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        }
+        self.beat(now, out, (group_id, member_epoch), |ctx, group| {
+            if member_epoch >= JOINS {
+                return heartbeat(ctx, group, token, beat);
+            }
+            let response = leave(ctx, group, beat)?;
+            ctx.out.reply(token, Answer::ShareHeartbeat(response));
+            Ok(())
+        })
+    }
+
+    /// The epoch of a group with its states, for who reads them, or is to change them.
+    pub(super) fn share_states(
+        &self,
+        group_id: &StrBytes,
+        is_change: bool,
+    ) -> Result<(i32, States), StatesError> {
+        match self.groups.get(group_id) {
+            Some(Group::Share(group)) if is_change && !group.members.is_empty() => {
+                Err(ErrorCode::NonEmptyGroup.into())
+            }
+            Some(Group::Share(group)) => Ok((group.epochs.next(), group.own.states.clone())),
+            Some(_) => Err(StatesError::NotShareGroup),
+            None if is_change && group_id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
+            None => Err(StatesError::NotFound),
+        }
+    }
+
+    pub(super) fn forget_shares(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        topics: &[Uuid],
+        deletion: Deletion,
+    ) -> Result<(i32, States), StatesError> {
+        let mut ctx = context!(self, now, out);
+        let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
+            return Err(StatesError::NotFound);
+        };
+        states::forget(&mut ctx, group, topics, deletion);
+        if !group.members.is_empty() {
+            // They have come meanwhile, and begin anew.
+            raise_epoch(&mut ctx, group);
+            ask(&mut ctx, group);
+        }
+        Ok((group.epochs.group, group.own.states.clone()))
+    }
+
+    /// An operator is about to let a group without members begin somewhere else: what leaders knew of it before does
+    /// not count from this epoch on.
+    pub(super) fn raise_share_epoch(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        partitions: &BTreeSet<(Uuid, i32)>,
+    ) -> Result<(i32, States), StatesError> {
+        let growth = match self.groups.get(group_id) {
+            Some(Group::Share(group)) => {
+                let states = &group.own.states;
+                let added = partitions.iter().filter(|(id, index)| !states.contains(*id, *index));
+                size::share_partitions(group_id, added.count())
+            }
+            Some(_) => return Err(StatesError::NotShareGroup),
+            None => {
+                size::empty_group(group_id) + size::share_partitions(group_id, partitions.len())
+            }
+        };
+        self.charges.admit(group_id, growth).map_err(|_| ErrorCode::PolicyViolation)?;
+        let mut ctx = context!(self, now, out);
+        let group = entry(&mut self.groups, group_id)?;
+        if !group.members.is_empty() {
+            return Err(ErrorCode::NonEmptyGroup.into());
+        }
+        states::prepare(&mut ctx, group, partitions);
+        raise_epoch(&mut ctx, group);
+        ask(&mut ctx, group);
+        Ok((group.epochs.group, group.own.states.clone()))
+    }
+
+    /// An operator has let the group begin in these partitions.
+    pub(super) fn begin_shares(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        places: &[Begun],
+    ) -> Result<(i32, States), StatesError> {
+        let mut ctx = context!(self, now, out);
+        let group = entry(&mut self.groups, group_id)?;
+        states::set(&mut ctx, group, places);
+        Ok((group.epochs.group, group.own.states.clone()))
+    }
+}
+
+/// The share group that an operator speaks of. As in Kafka it is made if it is not there.
+fn entry<'g>(
+    groups: &'g mut BTreeMap<StrBytes, Group>,
+    group_id: &StrBytes,
+) -> Result<&'g mut ShareGroup, StatesError> {
+    if group_id.is_empty() || group_id.len() > STRING_BYTES_MAX {
+        return Err(ErrorCode::InvalidGroupId.into());
+    }
+    let new = |group_id: &StrBytes| Group::Share(ShareGroup::new(group_id));
+    match groups.entry(owned_str(group_id)).or_insert_with_key(new) {
+        Group::Share(group) => Ok(group),
+        _ => Err(StatesError::NotShareGroup),
+    }
+}

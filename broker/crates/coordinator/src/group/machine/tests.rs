@@ -1,0 +1,152 @@
+//! The machine's specification: scripts in prose with every outcome written out, and what must
+//! hold after any history at all.
+//!
+//! `UPDATE_SCRIPTS=1 cargo test -p broker scripts` writes the outcomes as they are now; read the
+//! difference before you commit it.
+
+mod consumer;
+mod consumers;
+mod migrations;
+mod property;
+mod replica;
+mod script;
+mod settings;
+mod streams;
+
+use std::sync::Arc;
+
+use protocol_codec::messages::offset_commit;
+use protocol_codec::records::control::EndTransactionMarker;
+use storage::{
+    EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion, Verification,
+};
+
+use super::Machine;
+use crate::group::GroupConfig;
+use crate::group::event::{Answer, Event, Now, Token, TxnCommit};
+use crate::runtime::StateMachine;
+
+/// One test for each script in `scripts/`.
+macro_rules! scripts {
+    ($($name:ident)*) => {
+        mod scripts {
+            $(#[test]
+            fn $name() {
+                super::script::check(stringify!($name));
+            })*
+
+            #[test]
+            fn every_script_is_run() {
+                super::script::assert_all_listed(&[$(stringify!($name)),*]);
+            }
+        }
+    };
+}
+
+scripts! {
+    joining
+    rebalancing
+    syncing
+    sessions
+    leaving
+    static_members
+    limits
+    committing
+    committing_in_transactions
+    fetching
+    deleting
+    expiring
+    describing
+    restarting
+    consumers
+    migrating
+}
+
+const NOW: Now = Now { ms: 0, wall_ms: 0 };
+
+/// How many records producer 7 writes, or that its transaction's coordinator is to be asked first.
+fn commit(
+    machine: &mut Machine,
+    producer_epoch: i16,
+    verification: Verification,
+) -> Result<usize, Verification> {
+    let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
+    let topic = offset_commit::OffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions,
+        ..Default::default()
+    };
+    let request = offset_commit::Request {
+        group_id: "g".into(),
+        generation_id_or_member_epoch: -1,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let (producer_id, version) = (7, 3);
+    let commit = TxnCommit { producer_id, producer_epoch, version, verification, request };
+    let mut outcome = machine.handle(NOW, Event::TxnOffsetCommit(Token(1), commit));
+    match outcome.replies.remove(0).1 {
+        Answer::Unverified(guard) => Err(Verification::Done(guard)),
+        _ => Ok(outcome.records.len()),
+    }
+}
+
+/// It would be pending for ever: nobody ends a transaction that its coordinator does not know of.
+#[test]
+fn a_late_commit_opens_no_transaction() {
+    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
+    let commit = |machine: &mut Machine, verification| commit(machine, 0, verification);
+    let marker = EndTransactionMarker { committed: true, coordinator_epoch: 0 };
+    let end = EndTransaction {
+        producer_id: 7,
+        producer_epoch: 0,
+        marker,
+        version: TransactionVersion(0),
+        fence: None,
+    };
+    let asked = commit(&mut machine, Verification::Missing).unwrap_err();
+    assert_eq!(commit(&mut machine, asked), Ok(1));
+    assert_eq!(commit(&mut machine, Verification::Missing), Ok(1), "it goes on");
+    machine.handle(NOW, Event::EndTransaction(Token(2), end));
+    let asked = commit(&mut machine, Verification::Missing).unwrap_err();
+    // Between the coordinator's answer and the commit.
+    machine.handle(NOW, Event::EndTransaction(Token(3), end));
+    assert!(commit(&mut machine, asked).is_err());
+}
+
+/// The marker of the transaction that it pretends to belong to would be refused as an older producer's.
+#[test]
+fn nobody_joins_an_open_transaction_with_another_epoch() {
+    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
+    assert_eq!(commit(&mut machine, 5, Verification::Off), Ok(1));
+    assert!(commit(&mut machine, i16::MAX, Verification::Missing).is_err());
+    assert_eq!(commit(&mut machine, 5, Verification::Missing), Ok(1), "it goes on");
+}
+
+/// The log cannot reject the marker while the attempt that supersedes it is still in the write queue.
+#[test]
+fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
+    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
+    let is_written = |machine: &mut Machine, sequence| {
+        let topic_id = protocol_codec::Uuid::ONE;
+        let target = MarkerTarget { topic_id, leader_epoch: 0, broker_epoch: 0 };
+        let end = EndTransaction {
+            producer_id: 7,
+            producer_epoch: 0,
+            marker: EndTransactionMarker { committed: true, coordinator_epoch: 0 },
+            version: TransactionVersion(0),
+            fence: Some(MarkerFence {
+                target,
+                attempt: MarkerAttempt { broker_epoch: 0, sequence },
+            }),
+        };
+        let outcome = machine.handle(NOW, Event::EndTransaction(Token(2), end));
+        outcome.entry == crate::runtime::machine::Entry::End(end)
+    };
+    assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
+    assert!(is_written(&mut machine, 2));
+    assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
+    assert!(!is_written(&mut machine, 1) && !is_written(&mut machine, 2));
+    assert!(machine.offsets.has_transaction(7, 0));
+    assert!(is_written(&mut machine, 3));
+}

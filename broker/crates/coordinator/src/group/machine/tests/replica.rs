@@ -1,0 +1,106 @@
+//! A second machine that sees nothing but the records, to compare the first one with.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use controller::MetadataImage;
+use protocol_codec::StrBytes;
+
+use crate::group::GroupConfig;
+use crate::group::classic::state::GroupState;
+use crate::group::event::{Now, Outcome};
+use crate::group::kind::Group;
+use crate::group::machine::Machine;
+use crate::group::record::Record;
+use crate::runtime::StateMachine;
+use crate::runtime::machine::{Entry, MachineRecord};
+
+pub(super) struct Replica {
+    machine: Machine,
+    log: Vec<(Entry, Option<Record>)>,
+    /// Those with a record of their own: of others only the offsets are on disk.
+    written_groups: BTreeSet<StrBytes>,
+}
+
+impl Replica {
+    pub(super) fn new() -> Self {
+        let machine = Machine::new(Arc::new(GroupConfig::default()));
+        Self { machine, log: Vec::new(), written_groups: BTreeSet::new() }
+    }
+
+    /// Follows an outcome of `live`, and holds `live` to it: what is on disk is what replaying
+    /// says, and a group that is at rest has nothing to say beyond it.
+    pub(super) fn follow(&mut self, live: &Machine, outcome: &Outcome) {
+        for record in &outcome.records {
+            let (key, value) = record.encode().unwrap();
+            let decoded = Record::decode(key, value).unwrap().unwrap();
+            replay(&mut self.machine, outcome.entry, Some(&decoded));
+            if let Record::Group { key, value } = &decoded {
+                match value {
+                    Some(_) => self.written_groups.insert(key.group.clone()),
+                    None => self.written_groups.remove(&key.group),
+                };
+            }
+            self.log.push((outcome.entry, Some(decoded)));
+        }
+        if let Entry::End(_) = outcome.entry {
+            replay(&mut self.machine, outcome.entry, None);
+            self.log.push((outcome.entry, None));
+        }
+        assert_eq!(live.offsets, self.machine.offsets);
+        for (group_id, replayed) in &self.machine.groups {
+            let (live_group, replayed) = match (&live.groups[group_id], replayed) {
+                (Group::Classic(live_group), Group::Classic(replayed)) => (live_group, replayed),
+                (Group::Consumer(live_group), Group::Consumer(replayed)) => {
+                    assert_eq!(live_group.recorded(), *replayed);
+                    continue;
+                }
+                (Group::Streams(live_group), Group::Streams(replayed)) => {
+                    assert_eq!(live_group.recorded(), replayed.recorded());
+                    continue;
+                }
+                _ => panic!("{group_id} is of two kinds"),
+            };
+            let is_at_rest = matches!(live_group.state, GroupState::Stable | GroupState::Empty);
+            if is_at_rest && self.written_groups.contains(group_id) {
+                // The record of a group is all that a restart knows of it.
+                let record = |group: &crate::group::classic::group::ClassicGroup| {
+                    group.to_record(|member| member.assignment.clone())
+                };
+                assert_eq!(live_group.state, replayed.state);
+                assert_eq!(record(live_group), record(replayed));
+                assert_eq!(live_group.subscribed_topics, replayed.subscribed_topics);
+                assert_eq!(live_group.static_members, replayed.static_members);
+            }
+        }
+        assert!(live.groups.keys().eq(self.machine.groups.keys()));
+    }
+
+    /// The machine after a restart: the log replayed from its start.
+    pub(super) fn restart(
+        &self,
+        config: Arc<GroupConfig>,
+        now: Now,
+        image: &Arc<MetadataImage>,
+    ) -> (Machine, Outcome) {
+        let mut machine = Machine::new(config);
+        for (entry, record) in &self.log {
+            replay(&mut machine, *entry, record.as_ref());
+        }
+        machine.learn(now, image);
+        let outcome = machine.on_loaded(now);
+        (machine, outcome)
+    }
+}
+
+/// As the loader does it with what it finds in the log.
+fn replay(machine: &mut Machine, entry: Entry, record: Option<&Record>) {
+    match (entry, record) {
+        (Entry::Records, Some(record)) => machine.replay(record),
+        (Entry::InTransaction { producer_id, producer_epoch }, Some(record)) => {
+            machine.replay_pending(producer_id, producer_epoch, record.clone());
+        }
+        (Entry::End(end), _) => machine.replay_end(end.producer_id, end.marker.committed),
+        (_, None) => {}
+    }
+}

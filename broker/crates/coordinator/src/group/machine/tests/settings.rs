@@ -1,0 +1,129 @@
+//! What the settings of consumer groups do, from the file of properties to the answer.
+
+use std::fs;
+use std::sync::Arc;
+
+use broker_config::groups::AssignmentInterval;
+use broker_config::{BrokerConfig, Sources};
+use controller::image::configs::{ConfigResource, ConfigResourceType};
+use controller::{LogPosition, MetadataRecord};
+use protocol_codec::ErrorCode;
+
+use super::script::World;
+use crate::group::GroupConfig;
+
+/// What a broker with these properties tells its coordinator.
+pub(super) fn configured(properties: &str) -> GroupConfig {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("server.properties");
+    fs::write(&path, properties).unwrap();
+    let sources = Sources { file: Some(path), ..Sources::default() };
+    GroupConfig::new(&BrokerConfig::load(&sources).unwrap().config)
+}
+
+fn world(properties: &str) -> World {
+    let mut world = World::with(configured(properties));
+    world.run("topics t:2");
+    world
+}
+
+#[test]
+fn consumer_groups_keep_to_their_settings() {
+    let mut world = world(
+        "group.consumer.assignors=range\n\
+         group.consumer.heartbeat.interval.ms=7000\n\
+         group.consumer.max.heartbeat.interval.ms=9000\n\
+         group.consumer.max.session.timeout.ms=50000\n\
+         group.consumer.max.size=1\n\
+         group.consumer.migration.policy=disabled\n\
+         group.consumer.min.heartbeat.interval.ms=6000\n\
+         group.consumer.min.session.timeout.ms=30000\n\
+         group.consumer.session.timeout.ms=40000\n",
+    );
+    assert!(world.run("beat a topics=t").contains("again in 7000 ms"));
+    assert!(world.run("describe v=5").contains("protocol=\"range\""));
+    assert!(world.run("beat b topics=t").contains(ErrorCode::GroupMaxSizeReached.name()));
+    assert!(!world.run("time 39999").contains("tombstone"));
+    assert!(world.run("time 1").contains("tombstone of member a"));
+
+    // A group has settings of its own, within the broker's bounds.
+    for (set, interval_ms, session_ms) in [("8000", 8_000, 45_000), ("99000", 9_000, 50_000)] {
+        let session = if set == "8000" { "45000" } else { "99000" };
+        let resource = ConfigResource::new(ConfigResourceType::Group, "g");
+        let config = |name: &str, value: &str| MetadataRecord::Config {
+            resource: resource.clone(),
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let records = [
+            config("consumer.heartbeat.interval.ms", set),
+            config("consumer.session.timeout.ms", session),
+        ];
+        let image = controller::apply(world.image(), LogPosition::default(), &records).unwrap();
+        world.learn(Arc::new(image));
+        let joined = world.run("beat a topics=t");
+        assert!(joined.contains(&format!("again in {interval_ms} ms")), "{joined}");
+        assert!(!world.run(&format!("time {}", session_ms - 1)).contains("tombstone"));
+        assert!(world.run("time 1").contains("tombstone of member a"));
+    }
+
+    // Who has members of one protocol takes none of the other.
+    world.run("join group=h");
+    world.run("join c-1 group=h");
+    let refused = world.run("beat a topics=t group=h");
+    assert!(refused.contains(ErrorCode::GroupIdNotFound.name()), "{refused}");
+    world.run("beat a topics=t group=k");
+    let refused = world.run("join group=k");
+    assert!(refused.contains(ErrorCode::InconsistentGroupProtocol.name()), "{refused}");
+}
+
+/// What is the same for all the newer protocols is shown with the consumer's.
+#[test]
+fn groups_keep_their_assignments_for_as_long_as_is_set() {
+    const ASKED: &str = "the assignor is asked";
+    for protocol in ["consumer", "share", "streams"] {
+        let set = |bound, ms| format!("group.{protocol}.{bound}assignment.interval.ms={ms}\n");
+        let config = configured(&(set("", 5_000) + &set("min.", 2_000) + &set("max.", 8_000)));
+        let interval = match protocol {
+            "consumer" => config.consumer.assignment,
+            "share" => config.share.assignment,
+            _ => config.streams.assignment,
+        };
+        assert_eq!(interval, AssignmentInterval { ms: 5_000, ms_min: 2_000, ms_max: 8_000 });
+        if protocol != "consumer" {
+            continue;
+        }
+        let mut world = World::with(config);
+        world.run("topics t:3");
+        for (own, interval_ms) in [(None, 5_000), (Some("1"), 2_000), (Some("99000"), 8_000)] {
+            if let Some(own) = own {
+                let record = MetadataRecord::Config {
+                    resource: ConfigResource::new(ConfigResourceType::Group, "g"),
+                    name: "consumer.assignment.interval.ms".into(),
+                    value: Some(own.into()),
+                };
+                let image = controller::apply(world.image(), LogPosition::default(), &[record]);
+                world.learn(Arc::new(image.unwrap()));
+            }
+            world.run("time 20000");
+            assert!(world.run("beat a topics=t").contains(ASKED));
+            assert!(!world.run("beat b topics=t").contains(ASKED));
+            assert!(!world.run(&format!("time {}", interval_ms - 1)).contains(ASKED));
+            assert!(world.run("time 1").contains(ASKED));
+            // Both are gone before the next round.
+            world.run("time 50000");
+        }
+    }
+}
+
+#[test]
+fn an_assignment_interval_that_is_set_to_kafkas_default_is_honoured() {
+    for (properties, is_delayed) in
+        [("", false), ("group.consumer.assignment.interval.ms=1000", true)]
+    {
+        let mut world = world(properties);
+        world.run("beat a topics=t");
+        let second_join = world.run("beat b topics=t");
+        assert_eq!(second_join.contains("the assignor is asked"), !is_delayed, "{properties}");
+    }
+}

@@ -1,0 +1,188 @@
+//! Whom a heartbeat is of: a member, a new one, or a static one that has come back under a new member id.
+
+use protocol_codec::{ErrorCode, StrBytes};
+use tracing::info;
+
+use super::epochs::{Heard, JOINS, LEAVES_FOR_NOW, MemberEpochs};
+use super::group::{Member, ModernGroup};
+use super::progress::{Parts, Progress};
+use super::protocol::Protocol;
+use super::refusal::Refusal;
+use crate::group::context::Context;
+use crate::group::size;
+use crate::group::timer::TimerKey;
+use crate::runtime::budget::Size;
+
+/// What every heartbeat says of who sends it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sender<'a, P: Protocol> {
+    pub(crate) member_id: &'a StrBytes,
+    pub(crate) member_epoch: i32,
+    pub(crate) instance_id: Option<&'a StrBytes>,
+    /// The connection's number; a later one has a larger one.
+    pub(crate) connection: u64,
+    /// What the member says that it has; `None` if that has not changed.
+    pub(crate) owned: Option<&'a Parts<P::Place>>,
+}
+
+/// Who speaks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Speaker {
+    New,
+    Known(Heard),
+    /// In the place of this one, which had the same instance id.
+    Instead(StrBytes),
+}
+
+impl Speaker {
+    /// The member as it is known, perhaps by its old id.
+    pub(crate) fn known<'g, P: Protocol>(
+        &self,
+        group: &'g ModernGroup<P>,
+        member_id: &StrBytes,
+    ) -> Option<&'g Member<P>> {
+        match self {
+            Speaker::New => None,
+            Speaker::Known(_) => group.members.get(member_id),
+            Speaker::Instead(old_id) => group.members.get(old_id),
+        }
+    }
+
+    /// Returns by how much the group grows if this member has `metadata` from now on.
+    pub(crate) fn growth<P: Protocol>(
+        &self,
+        group: &ModernGroup<P>,
+        member_id: &StrBytes,
+        metadata: &P::Said,
+    ) -> Size {
+        let known_id = if let Speaker::Instead(old_id) = self { old_id } else { member_id };
+        let before = self.known(group, member_id).map(|member| (known_id, &member.said));
+        size::member_growth(before, (member_id, metadata))
+    }
+}
+
+pub(crate) fn identify<P: Protocol>(
+    ctx: &Context<'_>,
+    group: &ModernGroup<P>,
+    sender: &Sender<'_, P>,
+) -> Result<Speaker, Refusal> {
+    let (member_id, joins) = (sender.member_id, sender.member_epoch == JOINS);
+    if let Some(instance_id) = sender.instance_id {
+        match group.static_members.get(instance_id) {
+            Some(holder) if holder == member_id => {}
+            Some(holder) if joins => return take_place(group, member_id, instance_id, holder),
+            Some(holder) => return Err(Refusal::fenced_instance(member_id, instance_id, holder)),
+            None if joins => {}
+            None => return Err(Refusal::unknown_instance(instance_id)),
+        }
+    }
+    let Some(member) = group.members.get(member_id) else {
+        if !joins {
+            return Err(Refusal::unknown_member(member_id, &group.id));
+        }
+        return is_full(ctx, group).map_or(Ok(Speaker::New), Err);
+    };
+    if is_late(group, sender) {
+        return Err(ErrorCode::CoordinatorLoadInProgress.into());
+    }
+    if joins {
+        return Ok(Speaker::Known(Heard::NotTheLast));
+    }
+    let claims_only_its_own = || sender.owned.is_none_or(|owned| member.progress.covers(owned));
+    let epochs = member.progress.epochs;
+    epochs.admit(P::NAME, sender.member_epoch, claims_only_its_own).map(Speaker::Known)
+}
+
+/// Whether this was sent before something that the member has said since by another connection. Nobody waits for its
+/// answer, and what it says may not be true any more.
+pub(super) fn is_late<P: Protocol>(group: &ModernGroup<P>, sender: &Sender<'_, P>) -> bool {
+    let newest = group.live.connections.get(sender.member_id);
+    newest.is_some_and(|newest| *newest > sender.connection)
+}
+
+pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) -> Option<Refusal> {
+    let max_size = P::max_size(ctx.config);
+    (group.members.len() >= max_size).then(|| {
+        let name = P::NAME;
+        let message =
+            format!("The {name} group has reached its maximum capacity of {max_size} members.");
+        Refusal::new(ErrorCode::GroupMaxSizeReached, message)
+    })
+}
+
+/// Lets a static member replace its previous instance only if that instance has left. A closed connection is not enough,
+/// because a disconnected client keeps consuming until its session expires.
+fn take_place<P: Protocol>(
+    group: &ModernGroup<P>,
+    member_id: &StrBytes,
+    instance_id: &StrBytes,
+    holder: &StrBytes,
+) -> Result<Speaker, Refusal> {
+    // One that still speaks the classic protocol gives way, as it does there.
+    let gives_way =
+        |old: &Member<P>| old.progress.epochs.current == LEAVES_FOR_NOW || old.speaks_classic();
+    if group.members.get(holder).is_none_or(gives_way) {
+        return Ok(Speaker::Instead(holder.clone()));
+    }
+    Err(Refusal::unreleased_instance(member_id, instance_id, holder))
+}
+
+/// Gives a static member's place, with all that it has, to its new self. Nobody has to rebalance.
+pub(crate) fn replace<P: Protocol>(
+    ctx: &mut Context<'_>,
+    group: &mut ModernGroup<P>,
+    old_id: &StrBytes,
+    new_id: &StrBytes,
+) {
+    let Some(old) = group.members.get(old_id).cloned() else { return };
+    info!("[GroupId {}] Static member {new_id} takes the place of {old_id}", group.id);
+    let target = group.target(old_id);
+    dismiss(ctx, group, old_id, &Refusal::fenced_instance(old_id, "", new_id));
+    for record in P::member_tombstones(&group.id, old_id) {
+        group.write(ctx, record);
+    }
+    // Its old self reads nothing any more.
+    let epochs = MemberEpochs { current: JOINS, previous: JOINS };
+    let progress = Progress { epochs, assigned: old.progress.assigned, ..Progress::default() };
+    for record in [
+        P::member_record(&group.id, new_id, &old.said),
+        P::target_record(&group.id, new_id, &target),
+        P::progress_record(&group.id, new_id, &progress),
+    ] {
+        group.write(ctx, record);
+    }
+    if group.live.asked.is_some() {
+        group.live.renamed.insert(old_id.clone(), new_id.clone());
+    }
+}
+
+/// Ends what runs for a member that is about to be no more.
+pub(super) fn dismiss<P: Protocol>(
+    ctx: &mut Context<'_>,
+    group: &mut ModernGroup<P>,
+    member_id: &StrBytes,
+    reason: &Refusal,
+) {
+    ctx.cancel_session(&group.id, member_id);
+    let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
+    ctx.timers.cancel(&key);
+    if let Some(waiting) = group.live.waiting.remove(member_id) {
+        P::refuse(ctx, member_id, &waiting, reason);
+    }
+    group.live.connections.remove(member_id);
+}
+
+/// The member has been heard of by this connection. Whether it may not know what it has: it is new here, has missed
+/// an answer, or has connected anew.
+pub(crate) fn hear<P: Protocol>(
+    ctx: &mut Context<'_>,
+    group: &mut ModernGroup<P>,
+    member_id: &StrBytes,
+    speaker: &Speaker,
+    connection: u64,
+) -> bool {
+    let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
+    ctx.set_session(&group.id, member_id, session_timeout_ms);
+    let before = group.live.connections.insert(member_id.clone(), connection);
+    before != Some(connection) || *speaker != Speaker::Known(Heard::All)
+}

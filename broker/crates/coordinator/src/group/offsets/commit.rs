@@ -1,0 +1,223 @@
+//! OffsetCommit: who may commit, and the record of each offset.
+//!
+//! With a generation the commit must come from a member of it; without one (-1) it comes from a
+//! consumer that assigns partitions to itself, or from an administrator, and the group must have
+//! no members.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::coordinator_records::consumer_offsets::OffsetCommitValue;
+use protocol_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic, Request, Response,
+};
+
+use super::{GroupOffsets, NO_EXPIRY, TopicOffsets};
+use crate::group::GroupConfig;
+use crate::group::classic::group::ClassicGroup;
+use crate::group::classic::state::GroupState;
+use crate::group::classic::static_members;
+use crate::group::context::Context;
+use crate::group::event::Now;
+use crate::group::metrics::GroupEvent;
+use crate::group::record::{Record, STRING_BYTES_MAX};
+use crate::group::size;
+use crate::runtime::budget::Size;
+
+/// First version whose clients know GROUP_ID_NOT_FOUND.
+const VERSION_GROUP_ID_NOT_FOUND: i16 = 9;
+/// The same of TxnOffsetCommit, and STALE_MEMBER_EPOCH.
+const TXN_VERSION_NEWER_ERRORS: i16 = 6;
+
+/// Checks the committer and keeps its session alive. A group that is not there is fine without a
+/// generation: replaying the offset makes a simple group.
+pub(crate) fn admit(
+    ctx: &mut Context<'_>,
+    group: Option<&ClassicGroup>,
+    version: i16,
+    request: &Request,
+) -> Result<(), ErrorCode> {
+    let generation = request.generation_id_or_member_epoch;
+    let Some(group) = group else {
+        return match generation {
+            ..0 => Ok(()),
+            _ if version >= VERSION_GROUP_ID_NOT_FOUND => Err(ErrorCode::GroupIdNotFound),
+            _ => Err(ErrorCode::IllegalGeneration),
+        };
+    };
+    if generation < 0 && group.is_in(GroupState::Empty) {
+        return Ok(());
+    }
+    let instance_id = &request.group_instance_id;
+    if generation < 0 && request.member_id.is_empty() && instance_id.is_none() {
+        return Err(ErrorCode::UnknownMemberId);
+    }
+    let member = static_members::validate(group, &request.member_id, instance_id)?;
+    if generation != group.generation {
+        return Err(ErrorCode::IllegalGeneration);
+    }
+    match group.state {
+        // The member has the generation but not its assignment yet: it has nothing to commit.
+        GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
+        GroupState::Stable | GroupState::PreparingRebalance => {
+            ctx.renew_session(&group.id, member);
+            Ok(())
+        }
+        GroupState::Empty | GroupState::Dead => Ok(()),
+    }
+}
+
+/// The same within a transaction (KIP-447): a producer that names no member is not asked for one, and
+/// the member may commit while it waits for its assignment, because its transaction cannot wait.
+pub(crate) fn admit_transactional(
+    group: Option<&ClassicGroup>,
+    version: i16,
+    request: &Request,
+) -> Result<(), ErrorCode> {
+    let (generation, instance_id) =
+        (request.generation_id_or_member_epoch, &request.group_instance_id);
+    let Some(group) = group else {
+        return match generation {
+            ..0 => Ok(()),
+            _ if version >= TXN_VERSION_NEWER_ERRORS => Err(ErrorCode::GroupIdNotFound),
+            _ => Err(ErrorCode::IllegalGeneration),
+        };
+    };
+    let names_nobody = request.member_id.is_empty() && instance_id.is_none();
+    if generation < 0 && (names_nobody || group.is_in(GroupState::Empty)) {
+        return Ok(());
+    }
+    static_members::validate(group, &request.member_id, instance_id)?;
+    if generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
+}
+
+/// The error of a transactional commit, in the words that its version has.
+pub(crate) fn in_transaction(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        ErrorCode::StaleMemberEpoch if version < TXN_VERSION_NEWER_ERRORS => {
+            ErrorCode::IllegalGeneration
+        }
+        error => error,
+    }
+}
+
+/// Returns by how much a request grows the `committed` offsets of its group.
+fn growth(committed: Option<&GroupOffsets>, request: &Request) -> Size {
+    let topics = request.topics.iter().map(|topic| {
+        let known = committed.and_then(|topics| topics.get(&topic.name));
+        let offsets = topic.partitions.iter().map(|partition| offset_growth(known, partition));
+        known.map_or_else(|| size::offset_topic(&topic.name), |_| Size::ZERO) + offsets.sum()
+    });
+    topics.sum()
+}
+
+fn offset_growth(
+    committed: Option<&TopicOffsets>,
+    partition: &OffsetCommitRequestPartition,
+) -> Size {
+    let before = committed.and_then(|offsets| offsets.get(&partition.partition_index));
+    let before = before.map_or(Size::ZERO, |offset| size::offset(&offset.metadata));
+    size::offset(partition.committed_metadata.as_deref().unwrap_or_default()).saturating_sub(before)
+}
+
+/// Returns the size of a request's offsets while their transaction is open.
+pub(crate) fn pending_size(request: &Request) -> Size {
+    let offsets = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |partition| {
+            let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+            size::pending_offset(&request.group_id, &topic.name, metadata)
+        })
+    });
+    offsets.sum()
+}
+
+/// The answer of an admitted commit; its records go to the outcome.
+///
+/// `committed` are the group's offsets. If the request exceeds the memory limit, only the partitions that need more memory
+/// fail.
+pub(crate) fn commit(
+    ctx: &mut Context<'_>,
+    is_new_group: bool,
+    committed: Option<&GroupOffsets>,
+    request: &Request,
+) -> Response {
+    let group = if is_new_group { size::empty_group(&request.group_id) } else { Size::ZERO };
+    let may_grow = ctx.charges.admit(&request.group_id, group + growth(committed, request)).is_ok();
+    let expire_timestamp_ms = match request.retention_time_ms {
+        NO_EXPIRY => NO_EXPIRY,
+        retention_ms => ctx.now.wall_ms.saturating_add(retention_ms),
+    };
+    let topics = request.topics.iter();
+    let topics = topics.map(|topic| {
+        let known = || committed?.get(&topic.name);
+        let partitions = topic.partitions.iter();
+        let partitions = partitions.map(|partition| {
+            let value = offset_value(topic, partition, ctx.now, expire_timestamp_ms);
+            let index = partition.partition_index;
+            let record = Record::offset(&request.group_id, &topic.name, index, Some(value));
+            let is_too_large =
+                is_metadata_too_large(ctx.config, partition) || !ctx.takes_offset(&record);
+            let error = if is_too_large {
+                ErrorCode::OffsetMetadataTooLarge
+            } else if !may_grow && offset_growth(known(), partition) != Size::ZERO {
+                ErrorCode::InvalidCommitOffsetSize
+            } else {
+                ctx.out.records.push(record);
+                ctx.count(GroupEvent::OffsetCommit, 1);
+                ErrorCode::None
+            };
+            partition_response(partition, error)
+        });
+        topic_response(topic, partitions.collect())
+    });
+    Response { topics: topics.collect(), ..Default::default() }
+}
+
+/// The same error for every partition.
+pub fn error_response(request: &Request, error: ErrorCode) -> Response {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|p| partition_response(p, error));
+        topic_response(topic, partitions.collect())
+    });
+    Response { topics: topics.collect(), ..Default::default() }
+}
+
+/// As Kafka counts: in UTF-16 units. Whatever the configuration, it has to fit into a record.
+fn is_metadata_too_large(config: &GroupConfig, partition: &OffsetCommitRequestPartition) -> bool {
+    let Some(metadata) = &partition.committed_metadata else { return false };
+    let max = config.offset_metadata_bytes_max;
+    metadata.len() > STRING_BYTES_MAX
+        || (metadata.len() > max && metadata.encode_utf16().count() > max)
+}
+
+fn offset_value(
+    topic: &OffsetCommitRequestTopic,
+    partition: &OffsetCommitRequestPartition,
+    now: Now,
+    expire_timestamp_ms: i64,
+) -> OffsetCommitValue {
+    OffsetCommitValue {
+        offset: partition.committed_offset,
+        leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.committed_metadata.clone().unwrap_or_default(),
+        commit_timestamp: now.wall_ms,
+        expire_timestamp: expire_timestamp_ms,
+        topic_id: topic.topic_id,
+    }
+}
+
+fn topic_response(
+    topic: &OffsetCommitRequestTopic,
+    partitions: Vec<OffsetCommitResponsePartition>,
+) -> OffsetCommitResponseTopic {
+    OffsetCommitResponseTopic { name: topic.name.clone(), topic_id: topic.topic_id, partitions }
+}
+
+pub(crate) fn partition_response(
+    partition: &OffsetCommitRequestPartition,
+    error: ErrorCode,
+) -> OffsetCommitResponsePartition {
+    OffsetCommitResponsePartition {
+        partition_index: partition.partition_index,
+        error_code: error.into(),
+    }
+}

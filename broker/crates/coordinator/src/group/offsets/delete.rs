@@ -1,0 +1,92 @@
+//! OffsetDelete (KIP-496), and what goes when a group or a topic is deleted.
+
+use std::collections::BTreeSet;
+
+use protocol_codec::messages::offset_delete::{
+    OffsetDeleteRequestTopic, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic, Request,
+    Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::Offsets;
+use super::pending::Place;
+use crate::group::context::Context;
+use crate::group::event::DeletedTopic;
+use crate::group::kind::Group;
+use crate::group::metrics::GroupEvent;
+use crate::group::record::Record;
+
+/// Offsets of topics that a consumer group does not read any more may go while it runs. Of
+/// other groups with members nobody knows what they need.
+pub(crate) fn delete(
+    ctx: &mut Context<'_>,
+    group: Option<&Group>,
+    offsets: &Offsets,
+    request: &Request,
+) -> Response {
+    // A share group has no committed offsets, so Kafka treats it as unknown.
+    let group = group.filter(|group| !matches!(group, Group::Share(_)));
+    let Some(group) = group else { return error_response(ErrorCode::GroupIdNotFound) };
+    if !group.may_delete_offsets() {
+        return error_response(ErrorCode::NonEmptyGroup);
+    }
+    let topics = request.topics.iter();
+    let topics = topics.map(|topic| delete_topic(ctx, group, offsets, topic)).collect();
+    Response { topics, ..Default::default() }
+}
+
+pub(crate) fn error_response(error: ErrorCode) -> Response {
+    Response { error_code: error.into(), ..Default::default() }
+}
+
+fn delete_topic(
+    ctx: &mut Context<'_>,
+    group: &Group,
+    offsets: &Offsets,
+    topic: &OffsetDeleteRequestTopic,
+) -> OffsetDeleteResponseTopic {
+    let error = if group.is_subscribed_to(&topic.name) {
+        ErrorCode::GroupSubscribedToTopic
+    } else {
+        ErrorCode::None
+    };
+    let partitions = topic.partitions.iter().map(|partition| {
+        let index = partition.partition_index;
+        let place = (group.id().clone(), topic.name.clone(), index);
+        if error == ErrorCode::None && offsets.at(&place).next().is_some() {
+            ctx.out.records.push(Record::offset(group.id(), &topic.name, index, None));
+            ctx.count(GroupEvent::OffsetDeletion, 1);
+        }
+        OffsetDeleteResponsePartition { partition_index: index, error_code: error.into() }
+    });
+    OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+}
+
+/// Tombstones for every offset of the group.
+pub(crate) fn delete_all(ctx: &mut Context<'_>, offsets: &Offsets, group_id: &StrBytes) {
+    let committed = offsets.group(group_id).into_iter().flatten();
+    let committed = committed.flat_map(|(topic, partitions)| {
+        partitions.keys().map(move |index| (group_id.clone(), topic.clone(), *index))
+    });
+    let places: BTreeSet<Place> = committed.chain(offsets.pending_of(group_id).cloned()).collect();
+    ctx.out.records.extend(places.into_iter().map(tombstone));
+}
+
+/// Tombstones for the offsets of deleted topics, in all groups. Where a topic that was made again under
+/// the name has one already, that stays, and covers the old one.
+pub(crate) fn delete_of_topics(ctx: &mut Context<'_>, offsets: &Offsets, topics: &[DeletedTopic]) {
+    for topic in topics {
+        let committed = offsets.groups().flat_map(|(group_id, by_topic)| {
+            let partitions = by_topic.get(&topic.name).into_iter().flatten();
+            partitions.map(move |(index, _)| (group_id.clone(), topic.name.clone(), *index))
+        });
+        let pending = offsets.pending().filter(|(_, name, _)| *name == topic.name).cloned();
+        let places: BTreeSet<Place> = committed.chain(pending).collect();
+        let is_gone = |place: &Place| offsets.at(place).all(|offset| offset.is_for(topic.id));
+        ctx.out.records.extend(places.into_iter().filter(is_gone).map(tombstone));
+    }
+}
+
+fn tombstone((group_id, topic, partition): Place) -> Record {
+    Record::offset(&group_id, &topic, partition, None)
+}

@@ -1,0 +1,73 @@
+//! What is set for streams groups.
+
+use std::collections::BTreeMap;
+
+use broker_config::value::split_list;
+use protocol_codec::StrBytes;
+
+use super::{own, own_text};
+use crate::group::context::Context;
+
+/// What members are told of tasks that warm up, of which there are none: Kafka's defaults.
+pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
+pub(in crate::group) const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
+
+const HEARTBEAT_INTERVAL: &str = "streams.heartbeat.interval.ms";
+const INITIAL_REBALANCE_DELAY: &str = "streams.initial.rebalance.delay.ms";
+const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
+const SESSION_TIMEOUT: &str = "streams.session.timeout.ms";
+const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
+
+/// As Kafka names it among the settings for which it has made an assignment.
+const ASSIGNED_STANDBY_REPLICAS: &str = "num.standby.replicas";
+const ASSIGNED_RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
+
+pub(in crate::group) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+    let config = &ctx.config.streams;
+    let own = own(ctx, group_id, SESSION_TIMEOUT);
+    // The broker's bounds may have moved since it was set.
+    own.map_or(config.session_timeout_ms, |ms| {
+        ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
+    })
+}
+
+pub(in crate::group) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+    let config = &ctx.config.streams;
+    let own = own(ctx, group_id, HEARTBEAT_INTERVAL);
+    own.map_or(config.heartbeat_ms, |ms| {
+        ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
+    })
+}
+
+pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes) -> usize {
+    let config = &ctx.config.streams;
+    let own = own(ctx, group_id, STANDBY_REPLICAS);
+    let replicas = own.map_or(config.standby_replicas, |own| own.min(config.standby_replicas_max));
+    usize::try_from(replicas).unwrap_or(0)
+}
+
+/// Returns how long the first assignment of an empty group is delayed.
+pub(in crate::group) fn initial_rebalance_delay_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+    own(ctx, group_id, INITIAL_REBALANCE_DELAY)
+        .unwrap_or(ctx.config.streams.initial_rebalance_delay_ms)
+}
+
+/// Returns the keys of the client tags that every member of the group is expected to send.
+pub(in crate::group) fn rack_aware_tags(ctx: &Context<'_>, group_id: &StrBytes) -> Vec<String> {
+    own_text(ctx, group_id, RACK_AWARE_TAGS)
+        .map_or_else(|| ctx.config.streams.rack_aware_tags.clone(), |tags| split_list(&tags))
+}
+
+/// What the assignment of a group rests on.
+pub(in crate::group) fn for_assignor(
+    ctx: &Context<'_>,
+    group_id: &StrBytes,
+) -> BTreeMap<StrBytes, StrBytes> {
+    let replicas = standby_replicas(ctx, group_id).to_string();
+    let mut configs = BTreeMap::from([(ASSIGNED_STANDBY_REPLICAS.into(), replicas.into())]);
+    let tags = rack_aware_tags(ctx, group_id);
+    if !tags.is_empty() {
+        configs.insert(ASSIGNED_RACK_AWARE_TAGS.into(), tags.join(",").into());
+    }
+    configs
+}

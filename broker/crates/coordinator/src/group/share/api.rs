@@ -1,0 +1,94 @@
+//! What the handlers call for share groups.
+
+use std::collections::BTreeSet;
+
+use protocol_codec::messages::share_group_describe::DescribedGroup;
+use protocol_codec::messages::share_group_heartbeat::{Request, Response};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use super::group::States;
+use super::heartbeat::{Beat, check, refusal};
+use super::states::{Begun, Deletion, StatesError};
+use crate::group::GroupCoordinator;
+use crate::group::api::unexpected;
+use crate::group::event::{Answer, Client, Event};
+use crate::runtime::owned::owned_str;
+use crate::runtime::parked;
+
+impl GroupCoordinator {
+    pub async fn share_group_heartbeat(&self, client: Client, request: Request) -> Response {
+        if let Err(refused) = check(&request) {
+            return refusal(&refused);
+        }
+        let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
+        let beat = Box::new(Beat { request, client });
+        let event = |token| Event::ShareHeartbeat(token, beat);
+        match self.beat(group_id, member_id, event).await {
+            Ok(Answer::ShareHeartbeat(response)) => response,
+            other => refusal(&unexpected(other).into()),
+        }
+    }
+
+    /// Describes share groups, in the order of the request.
+    pub async fn describe_share_groups(&self, group_ids: Vec<StrBytes>) -> Vec<DescribedGroup> {
+        let described = |answer| match answer {
+            Answer::DescribeShares(groups) => Some(groups),
+            _ => None,
+        };
+        self.describe_each(group_ids, Event::DescribeShares, described).await
+    }
+
+    /// The next epoch of a share group, and in which partitions it has begun. For who is to change that, only while
+    /// the group has no members.
+    pub async fn share_states(
+        &self,
+        group_id: &StrBytes,
+        is_change: bool,
+    ) -> Result<(i32, States), StatesError> {
+        let group = owned_str(group_id);
+        let event = |token| Event::ShareStates { token, group_id: group, is_change };
+        states(parked(self.ask(group_id, event)).await)
+    }
+
+    /// A share group has no state any more in these topics.
+    pub async fn forget_shares(
+        &self,
+        group_id: &StrBytes,
+        topics: Vec<Uuid>,
+        deletion: Deletion,
+    ) -> Result<(i32, States), StatesError> {
+        let group = owned_str(group_id);
+        let event = |token| Event::ForgetShares(token, group, topics, deletion);
+        states(parked(self.submit(group_id, event)).await)
+    }
+
+    /// An operator is about to let a share group begin somewhere else. Gives the epoch in which he may.
+    pub async fn raise_share_epoch(
+        &self,
+        group_id: &StrBytes,
+        partitions: BTreeSet<(Uuid, i32)>,
+    ) -> Result<i32, StatesError> {
+        let group = owned_str(group_id);
+        let event = |token| Event::RaiseShareEpoch(token, group, partitions);
+        let raised = states(parked(self.submit(group_id, event)).await);
+        raised.map(|(epoch, _)| epoch)
+    }
+
+    /// An operator has let a share group begin in these partitions.
+    pub async fn begin_shares(
+        &self,
+        group_id: &StrBytes,
+        places: Vec<Begun>,
+    ) -> Result<(i32, States), StatesError> {
+        let group = owned_str(group_id);
+        let event = |token| Event::BeginShares(token, group, places);
+        states(parked(self.submit(group_id, event)).await)
+    }
+}
+
+fn states(answer: Result<Answer, ErrorCode>) -> Result<(i32, States), StatesError> {
+    match answer {
+        Ok(Answer::ShareStates(states)) => states,
+        other => Err(unexpected(other).into()),
+    }
+}

@@ -1,0 +1,99 @@
+//! On what the assignment of a share group rests, and what its members are answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_config::groups::Assignor;
+use protocol_codec::messages::share_group_heartbeat::{Assignment, Response, TopicPartitions};
+use protocol_codec::{StrBytes, Uuid};
+use tracing::info;
+
+use super::group::{ShareGroup, Waiting};
+use super::heartbeat::refusal;
+use super::record;
+use crate::group::assignor;
+use crate::group::context::Context;
+use crate::group::event::Answer;
+use crate::group::metrics::GroupEvent;
+use crate::group::modern::assigning::ask;
+use crate::group::modern::progress::Held;
+use crate::group::modern::refusal::Refusal;
+use crate::group::modern::topics;
+use crate::group::order::Question;
+use crate::group::settings;
+use crate::runtime::Token;
+
+/// Who gets what may be another question from now on.
+pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
+    let hash = group.hash_of(ctx.image);
+    let record = record::epoch(&group.id, group.epochs.next(), hash);
+    group.write(ctx, record);
+    if !group.members.is_empty() {
+        ctx.count(GroupEvent::ShareRebalance, 1);
+    }
+}
+
+/// Looks whether what the group reads has changed, and whether a question is open that nobody works on.
+pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ShareGroup) {
+    if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
+        info!("[GroupId {}] What the share group reads has changed", group.id);
+        raise_epoch(ctx, group);
+    }
+    ask(ctx, group);
+}
+
+/// Who is to get which partitions.
+pub(super) fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
+    let mut shared: BTreeMap<&BTreeSet<StrBytes>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
+    let members = group.members.iter().map(|(member_id, member)| {
+        let ids =
+            || Arc::new(topics::existing(ctx.image, &*member.said.topics).map(|t| t.id).collect());
+        let topics = Arc::clone(shared.entry(&member.said.topics).or_insert_with(ids));
+        let rack = member.said.rack_id.clone();
+        let assigned = group.target(member_id);
+        (member_id.clone(), assignor::Member { instance_id: None, rack, topics, assigned })
+    });
+    let members = members.collect();
+    let mut topics = topics::for_assignor(ctx.image, group.topics(), false);
+    for (topic_id, topic) in &mut topics {
+        // A partition in which the group could not begin yet.
+        let begun = group.own.states.begun.get(topic_id);
+        let is_begun =
+            |partition: &i32| begun.is_some_and(|one| one.partitions.contains(partition));
+        topic.withheld = (0..topic.partition_count).filter(|one| !is_begun(one)).collect();
+    }
+    Question::Partitions(Assignor::Simple, Box::new(assignor::Group { members, topics }))
+}
+
+/// Tells a member where it is.
+pub(super) fn answer(
+    ctx: &mut Context<'_>,
+    group: &ShareGroup,
+    member_id: &StrBytes,
+    waiting: &Waiting,
+    has_changed: bool,
+) {
+    let Some(member) = group.members.get(member_id) else { return };
+    let is_told = has_changed || waiting.asks.wants_assignment;
+    let response = Response {
+        member_id: Some(member_id.clone()),
+        member_epoch: member.progress.epochs.current,
+        heartbeat_interval_ms: settings::share_heartbeat_interval_ms(ctx, &group.id),
+        assignment: is_told.then(|| told(&member.progress.assigned)),
+        ..Response::default()
+    };
+    ctx.out.reply(waiting.token, Answer::ShareHeartbeat(response));
+}
+
+fn told(assigned: &Held<Uuid>) -> Assignment {
+    let topics = assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
+        topic_id: *topic_id,
+        partitions: partitions.keys().copied().collect(),
+    });
+    Assignment { topic_partitions: topics.collect() }
+}
+
+/// Answers a heartbeat with an error.
+pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
+    ctx.out.reply(token, Answer::ShareHeartbeat(refusal(refused)));
+}

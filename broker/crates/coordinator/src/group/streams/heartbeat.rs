@@ -1,0 +1,352 @@
+//! StreamsGroupHeartbeat: a member joins, stays or leaves.
+//!
+//! The member says what it is and which tasks it has; who joins says what the application is made of. The answer
+//! says what it runs from now on, and what keeps the group from running.
+
+use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology as record_of;
+use protocol_codec::messages::streams_group_heartbeat as wire;
+use protocol_codec::messages::streams_group_heartbeat::{Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+use tracing::info;
+
+use super::assigning::{raise_epoch, start_initial_delay};
+use super::assignor::{Role, Tasks};
+use super::group::{Asks, Streams, StreamsGroup, Waiting};
+use super::member::Said;
+use super::record;
+use super::topology::{Problem, Topology, configure};
+use crate::group::context::Context;
+use crate::group::event::{Client, StreamsAnswer};
+use crate::group::modern::assigning::answer_in_time;
+use crate::group::modern::epochs::{JOINS, LEAVES_FOR_NOW};
+use crate::group::modern::joining::{Sender, Speaker, hear, identify, replace};
+use crate::group::modern::leaving;
+use crate::group::modern::protocol::Records;
+use crate::group::modern::refusal::Refusal;
+use crate::group::size;
+use crate::runtime::Token;
+use crate::runtime::machine::MachineRecord as _;
+use crate::runtime::owned::owned_str;
+
+/// "Unchanged", of a timeout.
+const UNCHANGED: i32 = -1;
+
+/// A heartbeat, with who sent it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Beat {
+    pub request: Request,
+    pub client: Client,
+    /// The connection's number; a later one has a larger one.
+    pub connection: u64,
+    /// What the member says that it has; `None` if that has not changed.
+    pub owned: Option<Tasks>,
+}
+
+impl Beat {
+    pub fn new(request: Request, client: Client, connection: u64) -> Self {
+        let roles = [
+            (Role::Active, &request.active_tasks),
+            (Role::Standby, &request.standby_tasks),
+            (Role::Warmup, &request.warmup_tasks),
+        ];
+        let says_so = request.active_tasks.is_some();
+        let owned = says_so.then(|| {
+            let mut owned = Tasks::new();
+            for (role, tasks) in roles {
+                for one in tasks.iter().flatten() {
+                    let key = (role, owned_str(&one.subtopology_id));
+                    owned.entry(key).or_default().extend(&one.partitions);
+                }
+            }
+            owned
+        });
+        Self { request, client, connection, owned }
+    }
+
+    fn sender(&self) -> Sender<'_, Streams> {
+        Sender {
+            member_id: &self.request.member_id,
+            member_epoch: self.request.member_epoch,
+            instance_id: self.request.instance_id.as_ref(),
+            connection: self.connection,
+            owned: self.owned.as_ref(),
+        }
+    }
+}
+
+pub(crate) fn heartbeat(
+    ctx: &mut Context<'_>,
+    group: &mut StreamsGroup,
+    token: Token,
+    beat: &Beat,
+) -> Result<(), Refusal> {
+    let request = &beat.request;
+    let member_id = owned_str(&request.member_id);
+    let speaker = identify(ctx, group, &beat.sender())?;
+    let before = speaker.known(group, &member_id).map(|member| member.said.clone());
+    let said = updated(before.as_ref(), beat);
+    let topology = new_topology(ctx, group, &speaker, &member_id, request)?;
+    check_tasks(group, beat.owned.as_ref())?;
+    let mut growth = speaker.growth(group, &member_id, &said);
+    if let Some(topology) = &topology {
+        let current = group.own.topology.as_deref().map(size::topology);
+        growth += size::topology(topology).saturating_sub(current.unwrap_or_default());
+    }
+    ctx.charges.admit(&group.id, growth)?;
+    let has_changed = before.as_ref() != Some(&said);
+    let member = has_changed.then(|| Streams::member_record(&group.id, &member_id, &said));
+    let is_new_topology = topology.is_some();
+    let topology = topology.map(|topology| record::topology(&group.id, topology));
+    let records: Vec<_> = member.into_iter().chain(topology).collect();
+    if records.iter().any(|record| record.batch_size() > ctx.config.record_bytes_max) {
+        return Err(Refusal::invalid("The member or its topology does not fit into a record."));
+    }
+
+    if group.members.is_empty() {
+        start_initial_delay(ctx, group);
+    }
+    if let Speaker::Instead(old_id) = &speaker {
+        replace(ctx, group, old_id, &member_id);
+    }
+    if before.is_none() {
+        info!("[GroupId {}] Member {member_id} joins the streams group", group.id);
+    }
+    for record in records {
+        group.write(ctx, record);
+    }
+    if before.as_ref().is_some_and(|before| before.endpoint != said.endpoint) {
+        group.live.own.endpoint_epoch += 1;
+    }
+    let is_other = is_new_topology || before.is_none_or(|before| said.concerns_others(&before));
+    // Topics and settings that have changed come by `refresh`.
+    if is_other || group.live.own.configured.is_none() {
+        raise_epoch(ctx, group, is_other);
+    }
+    if request.shutdown_application {
+        group.live.own.shutdown = Some(member_id.clone());
+    }
+    let wants_assignment = hear(ctx, group, &member_id, &speaker, beat.connection);
+    let endpoint_epoch = request.endpoint_information_epoch;
+    let waiting = Waiting {
+        token,
+        epoch: group.epochs.group,
+        owned: beat.owned.clone(),
+        asks: Asks { wants_assignment, endpoint_epoch },
+    };
+    answer_in_time(ctx, group, &member_id, waiting);
+    Ok(())
+}
+
+/// A heartbeat that says that its member goes.
+pub(crate) fn leave(
+    ctx: &mut Context<'_>,
+    group: &mut StreamsGroup,
+    beat: &Beat,
+) -> Result<StreamsAnswer, Refusal> {
+    leaving::leave(ctx, group, &beat.sender())?;
+    let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
+    if beat.request.shutdown_application {
+        group.live.own.shutdown = Some(owned_str(&member_id));
+    }
+    group.end_shutdown_if_done();
+    let response = Response { member_id, member_epoch, ..Response::default() };
+    Ok(StreamsAnswer { response, missing: Vec::new() })
+}
+
+/// The answer to a heartbeat that is refused.
+pub(super) fn refusal(refused: &Refusal) -> StreamsAnswer {
+    let response = Response {
+        error_code: refused.code.into(),
+        error_message: refused.message(),
+        ..Response::default()
+    };
+    StreamsAnswer { response, missing: Vec::new() }
+}
+
+/// What the member says of itself after this heartbeat; what it leaves out has not changed, unless it joins: an
+/// application that was stopped may come back without an endpoint.
+fn updated(before: Option<&Said>, beat: &Beat) -> Said {
+    let request = &beat.request;
+    let before = before.filter(|_| request.member_epoch != JOINS);
+    let mut said = before.cloned().unwrap_or_default();
+    if let Some(instance_id) = &request.instance_id {
+        said.instance_id = Some(owned_str(instance_id));
+    }
+    if let Some(rack_id) = &request.rack_id {
+        said.rack_id = Some(owned_str(rack_id));
+    }
+    if let Some(process_id) = &request.process_id {
+        said.process_id = owned_str(process_id);
+    }
+    if request.rebalance_timeout_ms != UNCHANGED {
+        said.rebalance_timeout_ms = request.rebalance_timeout_ms;
+    }
+    if let Some(topology) = &request.topology {
+        said.topology_epoch = topology.epoch;
+    }
+    if let Some(endpoint) = &request.user_endpoint {
+        said.endpoint = Some((owned_str(&endpoint.host), endpoint.port));
+    }
+    if let Some(tags) = &request.client_tags {
+        said.tags = tags.iter().map(|tag| (owned_str(&tag.key), owned_str(&tag.value))).collect();
+    }
+    said.client_id = owned_str(&beat.client.id);
+    said.client_host = owned_str(&beat.client.host);
+    said
+}
+
+/// The topology of who joins, if the group has another one or none. A group that runs takes no other, as in
+/// Kafka; one in which nobody else is left takes it, so that an application that was stopped may come back
+/// changed.
+fn new_topology(
+    ctx: &Context<'_>,
+    group: &StreamsGroup,
+    speaker: &Speaker,
+    member_id: &StrBytes,
+    request: &Request,
+) -> Result<Option<Topology>, Refusal> {
+    let Some(given) = &request.topology else { return Ok(None) };
+    let topology = as_record(given);
+    if let Some(current) = &group.own.topology {
+        if **current == topology {
+            return Ok(None);
+        }
+        let own_id = if let Speaker::Instead(old_id) = speaker { old_id } else { member_id };
+        if group.members.keys().any(|other| other != own_id) {
+            if current.epoch > topology.epoch {
+                return Ok(None);
+            }
+            return Err(Refusal::invalid("Topology updates are not supported yet."));
+        }
+    }
+    let image = ctx.image;
+    let partitions_of =
+        |name: &StrBytes| image.topics.by_name(name).map(|topic| topic.partition_count());
+    match configure(&topology, partitions_of) {
+        Err(Problem::Invalid(message)) => {
+            Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
+        }
+        _ => Ok(Some(topology)),
+    }
+}
+
+/// Its parts in the order of their ids, which two members may say in different ones.
+fn as_record(given: &wire::Topology) -> Topology {
+    let topics = |topics: &[wire::TopicInfo]| topics.iter().map(topic).collect();
+    let copartition = |group: &wire::CopartitionGroup| record_of::CopartitionGroup {
+        source_topics: group.source_topics.clone(),
+        source_topic_regex: group.source_topic_regex.clone(),
+        repartition_source_topics: group.repartition_source_topics.clone(),
+    };
+    let parts = given.subtopologies.iter().map(|part| record_of::Subtopology {
+        subtopology_id: part.subtopology_id.clone(),
+        source_topics: part.source_topics.clone(),
+        source_topic_regex: part.source_topic_regex.clone(),
+        state_changelog_topics: topics(&part.state_changelog_topics),
+        repartition_sink_topics: part.repartition_sink_topics.clone(),
+        repartition_source_topics: topics(&part.repartition_source_topics),
+        copartition_groups: part.copartition_groups.iter().map(copartition).collect(),
+    });
+    let mut subtopologies: Vec<_> = parts.collect();
+    subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    Topology { epoch: given.epoch, subtopologies }
+}
+
+fn topic(topic: &wire::TopicInfo) -> record_of::TopicInfo {
+    let configs = topic.topic_configs.iter();
+    let configs = configs
+        .map(|one| record_of::TopicConfig { key: one.key.clone(), value: one.value.clone() });
+    record_of::TopicInfo {
+        name: topic.name.clone(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        topic_configs: configs.collect(),
+    }
+}
+
+/// Whether the group has such tasks, as far as that is known.
+fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), Refusal> {
+    let Some(configured) = group.ready() else { return Ok(()) };
+    for ((_, id), tasks) in owned.into_iter().flatten() {
+        let Some(part) = configured.parts.get(id) else {
+            let message = format!("Subtopology {id} does not exist in the topology.");
+            return Err(Refusal::invalid(message));
+        };
+        if let Some(task) = tasks.iter().find(|task| !(0..part.task_count).contains(*task)) {
+            let message = format!(
+                "Task {task} for subtopology {id} is invalid. Number of tasks for this subtopology: {}",
+                part.task_count
+            );
+            return Err(Refusal::invalid(message));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses what no group could take, in Kafka's order and words.
+pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
+    let is_blank =
+        |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());
+    let parts = || request.topology.iter().flat_map(|topology| &topology.subtopologies);
+    let refuse = |message: &str| Err(Refusal::invalid(message));
+    if parts().any(|part| !part.source_topic_regex.is_empty()) {
+        return refuse("Regular expressions for source topics are not supported yet.");
+    }
+    if request.member_id.trim().is_empty() {
+        return refuse("MemberId can't be empty.");
+    }
+    if request.group_id.trim().is_empty() {
+        return refuse("GroupId can't be empty.");
+    }
+    if is_blank(&request.instance_id) {
+        return refuse("InstanceId can't be empty.");
+    }
+    if is_blank(&request.rack_id) {
+        return refuse("RackId can't be empty.");
+    }
+    let tasks = [
+        ("ActiveTasks", &request.active_tasks),
+        ("StandbyTasks", &request.standby_tasks),
+        ("WarmupTasks", &request.warmup_tasks),
+    ];
+    match request.member_epoch {
+        JOINS => {
+            if request.rebalance_timeout_ms == UNCHANGED {
+                return refuse("RebalanceTimeoutMs must be provided in first request.");
+            }
+            if let Some((name, _)) =
+                tasks.iter().find(|(_, one)| one.as_ref().is_some_and(|one| !one.is_empty()))
+            {
+                return refuse(&format!("{name} must be empty when (re-)joining."));
+            }
+            if request.topology.is_none() {
+                return refuse("Topology must be non-null when (re-)joining.");
+            }
+            let mut changelogs = parts().flat_map(|part| &part.state_changelog_topics);
+            if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
+                let message = format!(
+                    "Changelog topic {} must have an undefined partition count, but it is set to {}.",
+                    topic.name, topic.partitions
+                );
+                return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message));
+            }
+        }
+        LEAVES_FOR_NOW if request.instance_id.is_none() => {
+            return refuse("InstanceId can't be null.");
+        }
+        epoch if epoch < LEAVES_FOR_NOW => {
+            let message = format!(
+                "MemberEpoch is {epoch}, but must be greater than or equal to {LEAVES_FOR_NOW}."
+            );
+            return refuse(&message);
+        }
+        _ => {}
+    }
+    if tasks.iter().any(|(_, one)| one.is_some()) && tasks.iter().any(|(_, one)| one.is_none()) {
+        return refuse("If one task-type is non-null, all must be non-null.");
+    }
+    if request.member_epoch != JOINS && request.topology.is_some() {
+        return refuse("Topology can only be provided when (re-)joining.");
+    }
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! A look at the groups for metrics: as they are in memory, durable or not.
+
+use protocol_codec::StrBytes;
+
+use super::GroupCoordinator;
+use super::classic::state::GroupState;
+use super::kind::Group;
+use super::modern::state::State;
+use super::offsets::GroupOffsets;
+use crate::group::metrics::Protocol;
+
+/// Each kind of group, with the states that clients see it in.
+pub const PROTOCOLS: [Protocol; 4] = [
+    Protocol {
+        name: "classic",
+        metric: "kafka_server_group_coordinator_metrics_classic_group_count",
+        states: &[
+            GroupState::Empty.name(),
+            GroupState::PreparingRebalance.name(),
+            GroupState::CompletingRebalance.name(),
+            GroupState::Stable.name(),
+        ],
+    },
+    Protocol {
+        name: "consumer",
+        metric: "kafka_server_group_coordinator_metrics_consumer_group_count",
+        states: &[
+            State::Empty.name(),
+            State::Assigning.name(),
+            State::Reconciling.name(),
+            State::Stable.name(),
+        ],
+    },
+    Protocol {
+        name: "streams",
+        metric: "kafka_server_group_coordinator_metrics_streams_group_count",
+        states: &[
+            State::Empty.name(),
+            State::NotReady.name(),
+            State::Assigning.name(),
+            State::Reconciling.name(),
+            State::Stable.name(),
+        ],
+    },
+    Protocol {
+        name: "share",
+        metric: "kafka_server_group_coordinator_metrics_share_group_count",
+        states: &[State::Empty.name(), State::Stable.name()],
+    },
+];
+
+/// One group. It is seen under its shard's lock: look quickly.
+#[derive(Debug)]
+pub struct GroupView<'a> {
+    group: &'a Group,
+    offsets: Option<&'a GroupOffsets>,
+}
+
+impl GroupCoordinator {
+    /// Shows `visit` every group that this broker coordinates.
+    pub fn visit(&self, mut visit: impl FnMut(GroupView<'_>)) {
+        self.visit_machines(|machine| machine.views().for_each(&mut visit));
+    }
+
+    /// A producer whose open transaction has committed an offset of this partition for the group.
+    pub fn holder(&self, group: &StrBytes, topic: &StrBytes, partition: i32) -> Option<i64> {
+        let (place, mut holder) = ((group.clone(), topic.clone(), partition), None);
+        self.visit_machines(|machine| {
+            holder = holder.or_else(|| machine.offsets().holder(&place));
+        });
+        holder
+    }
+}
+
+impl<'a> GroupView<'a> {
+    pub(super) fn new(group: &'a Group, offsets: Option<&'a GroupOffsets>) -> Self {
+        Self { group, offsets }
+    }
+
+    pub fn id(&self) -> &str {
+        self.group.id()
+    }
+
+    /// The name of one of [`PROTOCOLS`].
+    pub fn protocol(&self) -> &'static str {
+        self.group.type_name()
+    }
+
+    /// One of those that its protocol has.
+    pub fn state(&self) -> &'static str {
+        self.group.state_name()
+    }
+
+    pub fn member_count(&self) -> usize {
+        self.group.member_count()
+    }
+
+    pub fn offset_count(&self) -> usize {
+        self.offsets.into_iter().flatten().map(|(_, partitions)| partitions.len()).sum()
+    }
+
+    /// Topics with their partitions and committed offsets.
+    pub fn committed(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = (i32, i64)>)> {
+        self.offsets.into_iter().flatten().map(|(topic, partitions)| {
+            let offsets = partitions.iter().map(|(index, committed)| (*index, committed.offset));
+            (&**topic, offsets)
+        })
+    }
+}

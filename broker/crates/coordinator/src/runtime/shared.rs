@@ -1,0 +1,188 @@
+//! What the parts of a coordinator share: the partitions that this broker leads, each with its shard, and
+//! the wake-up of the one timer task.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
+
+use controller::MetadataImage;
+use parking_lot::{Mutex, RwLock};
+use protocol_codec::ErrorCode;
+use tokio::sync::Notify;
+
+use super::coordinator::{CoordinatorClock, Limits};
+use super::loading::Loads;
+use super::log::{AppendError, CoordinatorLog};
+use super::machine::{Now, StateMachine};
+use super::shard::{NEVER, Shard, ShardAt, ShardNumber, ShardOwner};
+
+pub(super) struct Shared<M: StateMachine> {
+    pub(super) config: Arc<M::Config>,
+    pub(super) batch_bytes_max: usize,
+    pub(super) log: Arc<dyn CoordinatorLog>,
+    pub(super) clock: CoordinatorClock,
+    pub(super) partition_count: AtomicI32,
+    /// What the machines know of the cluster, or are about to be told.
+    pub(super) image: Mutex<Arc<MetadataImage>>,
+    pub(super) slots: RwLock<HashMap<i32, Slot<M>>>,
+    pub(super) loads: Mutex<Loads>,
+    pub(super) wake: Wake,
+    pub(super) has_orders: Notify,
+    /// Shards that there have been.
+    pub(super) shards: AtomicU64,
+    pub(super) is_stopped: AtomicBool,
+}
+
+/// A partition that this broker leads.
+pub(super) enum Slot<M: StateMachine> {
+    Loading { epoch: i32 },
+    Active(Arc<Shard<M>>),
+}
+
+/// Wakes the timer task.
+pub(super) struct Wake {
+    /// The deadline that the task sleeps for.
+    pub(super) armed_ms: AtomicI64,
+    pub(super) notify: Notify,
+}
+
+impl<M: StateMachine> Slot<M> {
+    pub(super) fn epoch(&self) -> i32 {
+        match self {
+            Slot::Loading { epoch } => *epoch,
+            Slot::Active(shard) => shard.epoch(),
+        }
+    }
+
+    pub(super) fn is_loading(&self, epoch: i32) -> bool {
+        matches!(self, Slot::Loading { epoch: wanted } if *wanted == epoch)
+    }
+}
+
+impl<M: StateMachine> Shared<M> {
+    pub(super) fn new(
+        config: M::Config,
+        log: Arc<dyn CoordinatorLog>,
+        clock: CoordinatorClock,
+    ) -> Self {
+        let Limits { partition_count, batch_bytes_max } = M::limits(&config);
+        let partition_count = AtomicI32::new(partition_count.max(1));
+        let wake = Wake { armed_ms: AtomicI64::new(NEVER), notify: Notify::new() };
+        Self {
+            config: Arc::new(config),
+            batch_bytes_max,
+            log,
+            clock,
+            partition_count,
+            image: Mutex::default(),
+            slots: RwLock::new(HashMap::new()),
+            loads: Mutex::new(Loads::default()),
+            wake,
+            has_orders: Notify::new(),
+            shards: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
+        (self.clock)()
+    }
+
+    pub(super) fn shard(&self, partition: i32) -> Result<Arc<Shard<M>>, ErrorCode> {
+        if self.is_stopped.load(Ordering::Acquire) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        match self.slots.read().get(&partition) {
+            Some(Slot::Active(shard)) => Ok(Arc::clone(shard)),
+            Some(Slot::Loading { .. }) => Err(ErrorCode::CoordinatorLoadInProgress),
+            None => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    pub(super) fn numbered(&self, partition: i32, number: ShardNumber) -> Option<Arc<Shard<M>>> {
+        self.shard(partition).ok().filter(|shard| shard.number() == number)
+    }
+
+    pub(super) fn active_shards(&self) -> Vec<Arc<Shard<M>>> {
+        let slots = self.slots.read();
+        let active = slots.values().filter_map(|slot| match slot {
+            Slot::Active(shard) => Some(Arc::clone(shard)),
+            Slot::Loading { .. } => None,
+        });
+        active.collect()
+    }
+
+    /// Notes for which deadline the task is about to sleep.
+    pub(super) fn arm(&self) -> i64 {
+        // First "for ever", so that a shard that moves its deadline meanwhile wakes the task.
+        self.wake.armed_ms.store(NEVER, Ordering::SeqCst);
+        let shards = self.active_shards();
+        let soonest = shards.iter().map(|shard| shard.deadline_ms()).min().unwrap_or(NEVER);
+        let retry = self.loads.lock().retry.front().map_or(NEVER, |(at_ms, _, _)| *at_ms);
+        let deadline_ms = soonest.min(retry);
+        self.wake.armed_ms.store(deadline_ms, Ordering::SeqCst);
+        deadline_ms
+    }
+
+    /// The machine serves from now on, unless leadership has moved while it was loaded.
+    pub(super) fn serve(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
+        let image = self.image.lock().clone();
+        machine.learn(self.now(), &image);
+        let number = ShardNumber(self.shards.fetch_add(1, Ordering::Relaxed));
+        let at = ShardAt { partition, epoch, number, batch_bytes_max: self.batch_bytes_max };
+        let owner: Arc<dyn ShardOwner> = Arc::clone(self) as _;
+        let shard = Shard::start(at, machine, Arc::clone(&self.log), owner, self.now());
+        let mut slots = self.slots.write();
+        // Under the lock: a shard that ends later finds itself here, and is loaded again.
+        match shard.failure() {
+            None => {}
+            Some(AppendError::NotLeader) => {
+                drop(slots);
+                // Nothing is loaded if another broker leads by now.
+                return self.queue_load(partition, epoch);
+            }
+            Some(error) => {
+                drop(slots);
+                return self.load_later(partition, epoch, &error);
+            }
+        }
+        if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
+            slots.insert(partition, Slot::Active(Arc::clone(&shard)));
+            // What it ordered before it was found here.
+            self.has_orders.notify_one();
+        } else {
+            shard.close(ErrorCode::NotCoordinator);
+        }
+        drop(slots);
+        // Whoever told all shards of a change meanwhile did not find this one.
+        let newest = self.image.lock().clone();
+        if !Arc::ptr_eq(&newest, &image) {
+            shard.learn(self.now(), &newest);
+        }
+        self.wake.notify.notify_one();
+    }
+}
+
+impl<M: StateMachine> ShardOwner for Shared<M> {
+    fn has_ordered(&self) {
+        self.has_orders.notify_one();
+    }
+
+    fn deadline_moved(&self, at_ms: i64) {
+        if at_ms < self.wake.armed_ms.load(Ordering::SeqCst) {
+            self.wake.notify.notify_one();
+        }
+    }
+
+    fn shard_failed(&self, partition: i32, epoch: i32) {
+        let mut slots = self.slots.write();
+        match slots.get(&partition) {
+            Some(Slot::Active(shard)) if shard.epoch() == epoch => {
+                slots.insert(partition, Slot::Loading { epoch });
+            }
+            Some(_) | None => return,
+        }
+        drop(slots);
+        self.queue_load(partition, epoch);
+    }
+}

@@ -1,0 +1,232 @@
+//! Leaders that come and go, and a topic that Kafka has written to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_config::{BrokerConfig, Sources};
+use controller::image::topics::PartitionRegistration;
+use controller::{LogPosition, MetadataImage, MetadataRecord};
+use protocol_codec::coordinator_records::share_group_state::{
+    Key, ShareUpdateKey, ShareUpdateValue, Value, share_update,
+};
+use protocol_codec::{ErrorCode, Uuid};
+
+use super::event::{Answer, Event, Question, Refusal};
+use super::record::{Change, Record};
+use super::stamp::Stamp;
+use super::{Machine, ShareCoordinator, ShareCoordinatorConfig};
+use crate::runtime::log::memory::MemoryLog;
+use crate::runtime::machine::MachineRecord;
+use crate::runtime::{Now, StateMachine, Token};
+use crate::share::key::ShareKey;
+use crate::share::state::{KeptState, RecordState, StateBatch};
+
+const NOW: Now = Now { ms: 1, wall_ms: 1_000 };
+
+/// A coordinator with the log that it has written.
+struct Written {
+    machine: Machine,
+    log: Vec<Record>,
+    /// The stamp of the next requests.
+    stamp: Option<Stamp>,
+}
+
+impl Written {
+    fn new() -> Self {
+        let config = ShareCoordinatorConfig {
+            topic_partitions: 1,
+            record_bytes_max: 1 << 20,
+            write_timeout: Duration::from_secs(5),
+        };
+        let mut machine = Machine::new(Arc::new(config));
+        machine.learn(NOW, &with_topic());
+        Self { machine, log: Vec::new(), stamp: None }
+    }
+
+    fn at(&mut self, metadata_index: i64, sequence: i64) -> &mut Self {
+        self.stamp = Some(Stamp { metadata_index, sequence });
+        self
+    }
+
+    fn ask(&mut self, question: Question) -> Answer {
+        let event = Event { token: Token(0), key: key(), question, stamp: self.stamp };
+        let mut out = self.machine.handle(NOW, event);
+        self.log.append(&mut out.records);
+        out.replies.remove(0).1
+    }
+
+    fn done(&mut self, question: Question) -> Result<(), ErrorCode> {
+        match self.ask(question) {
+            Answer::Done(done) => done.map_err(|refusal: Refusal| refusal.error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn read(&mut self, leader_epoch: i32) -> Result<(i32, KeptState), ErrorCode> {
+        match self.ask(Question::Read { leader_epoch }) {
+            Answer::State(state) => state.map_err(|refusal| refusal.error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// What a restart finds, through the bytes of the log.
+    fn reloaded(&self) -> Self {
+        let mut again = Self::new();
+        for record in &self.log {
+            let (key, value) = record.encode().unwrap();
+            let record = Record::decode(key, value).unwrap().unwrap();
+            again.machine.replay(&record);
+            again.log.push(record);
+        }
+        again
+    }
+}
+
+/// A cluster that has the topic.
+fn with_topic() -> Arc<MetadataImage> {
+    let topic_id = Uuid::ONE;
+    let mut records = vec![MetadataRecord::Topic { name: "t".into(), topic_id }];
+    records.extend((0..=3).map(|partition_id| MetadataRecord::Partition {
+        topic_id,
+        partition_id,
+        registration: PartitionRegistration::default(),
+    }));
+    let image = MetadataImage::default();
+    Arc::new(controller::apply(&image, LogPosition::default(), &records).unwrap())
+}
+
+fn key() -> ShareKey {
+    ShareKey { group: "g".into(), topic_id: Uuid::ONE, partition: 3 }
+}
+
+fn batch(first: i64, last: i64, state: RecordState) -> StateBatch {
+    StateBatch { first, last, state, deliveries: 1 }
+}
+
+fn write(leader_epoch: i32, start_offset: i64, batches: &[StateBatch]) -> Question {
+    let state = KeptState { start_offset, complete_count: 2, batches: batches.to_vec() };
+    Question::Write { state_epoch: 1, leader_epoch, state }
+}
+
+#[test]
+fn a_leader_that_was_replaced_writes_no_more() {
+    let mut coordinator = Written::new();
+    assert_eq!(coordinator.read(0), Err(ErrorCode::InvalidRequest));
+    assert_eq!(coordinator.done(write(0, 0, &[])), Err(ErrorCode::InvalidRequest));
+    let begin = |state_epoch| Question::Initialize { state_epoch, start_offset: -1 };
+    assert_eq!(coordinator.done(begin(1)), Ok(()));
+    assert_eq!(coordinator.done(begin(0)), Err(ErrorCode::FencedStateEpoch));
+    assert_eq!(coordinator.read(4).map(|(epoch, state)| (epoch, state.start_offset)), Ok((1, -1)));
+    assert_eq!(coordinator.done(write(4, 10, &[batch(12, 15, RecordState::Acknowledged)])), Ok(()));
+    assert_eq!(coordinator.done(write(4, 10, &[batch(14, 20, RecordState::Available)])), Ok(()));
+
+    let mut coordinator = coordinator.reloaded();
+    let (_, state) = coordinator.read(5).unwrap();
+    let expected =
+        [batch(12, 13, RecordState::Acknowledged), batch(14, 20, RecordState::Available)];
+    assert_eq!((state.start_offset, &*state.batches), (10, &expected[..]));
+    assert_eq!(coordinator.done(write(4, 99, &[])), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(coordinator.read(4), Err(ErrorCode::FencedLeaderEpoch));
+    // The group begins somewhere else: its leader has to read that first.
+    assert_eq!(coordinator.done(begin(2)), Ok(()));
+    assert_eq!(coordinator.done(write(5, 99, &[])), Err(ErrorCode::FencedStateEpoch));
+
+    assert_eq!(coordinator.done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.reloaded().read(9), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn delayed_and_duplicated_requests_do_not_undo_later_ones() {
+    let initialize = || Question::Initialize { state_epoch: 1, start_offset: 0 };
+    let release = || write(4, 0, &[batch(12, 15, RecordState::Available)]);
+    let accepted = [batch(12, 15, RecordState::Acknowledged)];
+    let mut coordinator = Written::new();
+    coordinator.at(7, 50).done(initialize()).unwrap();
+    coordinator.at(6, 0).read(4).unwrap();
+    coordinator.at(6, 1).done(release()).unwrap();
+    coordinator.at(6, 2).done(write(4, 10, &accepted)).unwrap();
+
+    // The stamps survive a coordinator failover.
+    let mut coordinator = coordinator.reloaded();
+    let delayed = Err(ErrorCode::FencedStateEpoch);
+    assert_eq!(coordinator.at(6, 1).done(release()), delayed);
+    assert_eq!(coordinator.at(7, 49).done(Question::Delete), delayed);
+    assert_eq!(coordinator.at(6, 99).done(initialize()), delayed);
+    assert_eq!(coordinator.at(7, 50).done(initialize()), Ok(()), "a retry is acknowledged");
+
+    // The leader restarts in the same epoch. A write of its previous process is still in flight.
+    let (_, state) = coordinator.at(8, 0).read(4).unwrap();
+    assert_eq!((state.start_offset, &*state.batches), (10, &accepted[..]));
+    assert_eq!(coordinator.at(6, 3).done(release()), delayed);
+
+    assert_eq!(coordinator.at(7, 51).done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.at(8, 1).read(4), Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn partitions_of_deleted_topics_are_forgotten() {
+    let mut coordinator = Written::new();
+    coordinator.done(Question::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
+    coordinator.machine.learn(NOW, &Arc::default());
+    assert!(coordinator.machine.next_deadline().is_some());
+    let out = coordinator.machine.on_time(NOW);
+    assert_eq!(out.records, [Record { key: key(), change: Change::Gone }]);
+    assert_eq!(coordinator.machine.next_deadline(), None);
+}
+
+#[test]
+fn changes_that_kafka_wrote_count() {
+    let mut coordinator = Written::new();
+    coordinator.done(Question::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
+    let ShareKey { group: group_id, topic_id, partition } = key();
+    let update = ShareUpdateValue {
+        leader_epoch: 7,
+        start_offset: 2,
+        state_batches: vec![share_update::StateBatch {
+            first_offset: 4,
+            last_offset: 5,
+            delivery_state: 4,
+            delivery_count: 3,
+        }],
+        ..Default::default()
+    };
+    let key = Key::ShareUpdate(ShareUpdateKey { group_id, topic_id, partition }).encode().unwrap();
+    let value = Value::ShareUpdate(update).encode(0).unwrap();
+    coordinator.machine.replay(&Record::decode(key, Some(value)).unwrap().unwrap());
+    assert_eq!(coordinator.read(6), Err(ErrorCode::FencedLeaderEpoch));
+    let (_, state) = coordinator.read(7).unwrap();
+    let batches = [StateBatch { deliveries: 3, ..batch(4, 5, RecordState::Archived) }];
+    assert_eq!((state.start_offset, &*state.batches), (2, &batches[..]));
+
+    // The topic is compacted: what comes in parts is written as a whole when it is loaded.
+    let loaded = coordinator.machine.on_loaded(NOW).records;
+    let [Record { change: Change::Whole(known), .. }] = &loaded[..] else { panic!("{loaded:?}") };
+    assert_eq!((known.start_offset, known.leader_epoch), (2, 7));
+    assert!(coordinator.machine.on_loaded(NOW).records.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_times_out_as_configured() {
+    let overrides = vec!["share.coordinator.write.timeout.ms=7000".to_owned()];
+    let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config;
+    let log = Arc::new(MemoryLog::default());
+    let coordinator =
+        ShareCoordinator::new(ShareCoordinatorConfig::new(&config), log.clone(), Arc::new(|| NOW));
+    coordinator.tell_metadata(&with_topic());
+    coordinator.elected(coordinator.partition_for(&key().coordinator_id()), 0);
+    log.hold();
+    let key = key();
+    for (seconds, expected) in [(6, Ok(())), (8, Err(ErrorCode::CoordinatorNotAvailable))] {
+        let write = coordinator.change(
+            &key,
+            Question::Initialize { state_epoch: 1, start_offset: 0 },
+            None,
+        );
+        let commit = async {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            assert!(log.release_one());
+        };
+        assert_eq!(tokio::join!(write, commit).0.map_err(|refusal| refusal.error), expected);
+    }
+}

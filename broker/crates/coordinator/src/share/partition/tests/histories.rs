@@ -1,0 +1,236 @@
+//! Members that do anything at any time, judged by what they were told: no record is with two of them, none that
+//! was accepted comes again, and in the end each was accepted or given up, and has its dead letter where there are any.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_config::share_group::Settings;
+
+use super::super::acknowledge::{Ack, AckType};
+use super::super::{GivenUp, SharePartition};
+use super::{SETTINGS, asked, merged, records};
+use crate::share::state::KeptState;
+
+const RECORDS: i64 = 120;
+const MEMBERS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
+
+struct World {
+    draw: u64,
+    now_ms: i64,
+    partition: SharePartition,
+    /// What the share coordinator has.
+    kept: KeptState,
+    /// Taken and neither done nor failed.
+    writing: Option<KeptState>,
+    /// Which member has which record, and until when.
+    locks: BTreeMap<i64, (usize, i64)>,
+    /// Records whose acceptance waits for a write.
+    accepting: Vec<(u64, i64)>,
+    accepted: BTreeSet<i64>,
+    given_up: BTreeSet<i64>,
+    /// Dead letters that are on their way.
+    burying: Vec<GivenUp>,
+    /// What a member has ever called accepted, and what has its dead letter.
+    accounted: BTreeSet<i64>,
+    settings: Settings,
+}
+
+impl World {
+    fn new(seed: u64, settings: Settings) -> Self {
+        let kept = KeptState::default();
+        Self {
+            draw: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
+            now_ms: 0,
+            partition: SharePartition::new(settings, &kept),
+            kept,
+            writing: None,
+            locks: BTreeMap::new(),
+            accepting: Vec::new(),
+            accepted: BTreeSet::new(),
+            given_up: BTreeSet::new(),
+            burying: Vec::new(),
+            accounted: BTreeSet::new(),
+            settings,
+        }
+    }
+
+    fn draw(&mut self, below: u64) -> u64 {
+        self.draw ^= self.draw << 13;
+        self.draw ^= self.draw >> 7;
+        self.draw ^= self.draw << 17;
+        (self.draw >> 11) % below
+    }
+
+    fn step(&mut self) {
+        match self.draw(12) {
+            0..=3 => self.fetch(),
+            4..=6 => self.acknowledge(),
+            7 | 8 => self.write(),
+            9 => self.pass(),
+            10 => self.leave(),
+            _ if self.draw(8) == 0 => self.load(),
+            _ => self.bury(),
+        }
+        self.note_given_up();
+    }
+
+    fn bury(&mut self) {
+        let Some(GivenUp { first, last, .. }) = self.burying.pop() else { return };
+        self.accounted.extend(first..=last);
+        self.partition.buried(first, last);
+    }
+
+    fn note_given_up(&mut self) {
+        for lost in self.partition.take_given_up() {
+            self.burying.extend(lost.is_kept.then_some(lost));
+            for offset in lost.first..=lost.last {
+                assert!(!self.accepted.contains(&offset), "{offset} was accepted and is given up");
+                self.given_up.insert(offset);
+            }
+        }
+    }
+
+    fn fetch(&mut self) {
+        let next = self.partition.next_offset(self.now_ms);
+        let Some(from) = next.filter(|from| *from < RECORDS) else { return };
+        let member = self.draw(MEMBERS.len() as u64) as usize;
+        let batch = |at| records(at * 8, at * 8 + 7);
+        let read: Vec<_> = (from / 8..RECORDS / 8).take(3).map(batch).collect();
+        let mut asked = asked(MEMBERS[member], 1 + self.draw(12) as i64);
+        asked.is_strict = self.draw(2) == 0;
+        let until_ms = self.now_ms + self.settings.lock_ms;
+        for got in self.partition.acquire(self.now_ms, &asked, from, &read) {
+            for offset in got.first..=got.last {
+                assert!(!self.accepted.contains(&offset), "{offset} was accepted and comes again");
+                assert!(!self.given_up.contains(&offset), "{offset} was given up and comes again");
+                let before = self.locks.insert(offset, (member, until_ms));
+                assert_eq!(before, None, "{offset} is with two members");
+            }
+        }
+        assert!(self.partition.next_deadline().is_none_or(|at_ms| at_ms <= until_ms));
+        assert!(self.partition.open() <= self.settings.open_max);
+    }
+
+    fn acknowledge(&mut self) {
+        let at = self.draw(self.locks.len().max(1) as u64) as usize;
+        let Some((first, member)) = self.locks.iter().nth(at).map(|(at, lock)| (*at, lock.0))
+        else {
+            return;
+        };
+        let many = self.draw(6) as i64;
+        let is_its = |offset: &i64| self.locks.get(offset).is_some_and(|lock| lock.0 == member);
+        let last = (first..=first + many).take_while(is_its).last().unwrap_or(first);
+        let kinds =
+            [AckType::Accept, AckType::Accept, AckType::Release, AckType::Reject, AckType::Renew];
+        let kind = kinds[self.draw(5) as usize];
+        let acks = [Ack { first, last, kind }];
+        let write = self.partition.acknowledge(self.now_ms, MEMBERS[member], &acks).unwrap();
+        for offset in first..=last {
+            self.locks.remove(&offset);
+            if kind == AckType::Renew {
+                self.locks.insert(offset, (member, self.now_ms + self.settings.lock_ms));
+            }
+            if kind == AckType::Accept {
+                self.accounted.insert(offset);
+                self.accepting.push((write.unwrap(), offset));
+            }
+        }
+    }
+
+    /// Begins a write, or ends the one that is under way.
+    fn write(&mut self) {
+        let Some(write) = self.writing.take() else {
+            self.writing = self.partition.take_write();
+            return;
+        };
+        // One that failed may have been written all the same.
+        let (is_written, is_answered) = (self.draw(5) > 0, self.draw(5) > 0);
+        if is_written {
+            self.kept = merged(&self.kept, &write);
+        }
+        let is_known = is_written && is_answered;
+        let number = self.partition.written(is_known);
+        let all = std::mem::take(&mut self.accepting);
+        let (ended, later): (Vec<_>, Vec<_>) = all.into_iter().partition(|(by, _)| *by == number);
+        self.accepting = later;
+        if is_known {
+            self.accepted.extend(ended.iter().map(|(_, offset)| *offset));
+        } else if !ended.is_empty() {
+            // Their members do not ask again, and the locks end by themselves.
+            assert!(self.partition.next_deadline().is_some());
+        }
+    }
+
+    fn pass(&mut self) {
+        self.now_ms += self.draw(700) as i64;
+        self.partition.on_time(self.now_ms);
+        let now_ms = self.now_ms;
+        self.locks.retain(|_, (_, until_ms)| *until_ms > now_ms);
+    }
+
+    fn leave(&mut self) {
+        let member = self.draw(MEMBERS.len() as u64) as usize;
+        self.partition.release(MEMBERS[member]);
+        self.locks.retain(|_, (its, _)| *its != member);
+    }
+
+    /// Another broker leads from here on.
+    fn load(&mut self) {
+        if let Some(write) = self.writing.take()
+            && self.draw(2) == 0
+        {
+            self.kept = merged(&self.kept, &write);
+        }
+        self.partition = SharePartition::new(self.settings, &self.kept);
+        self.locks.clear();
+        self.accepting.clear();
+        self.burying.clear();
+        // What was given up and not written down comes once more.
+        self.given_up.clear();
+    }
+}
+
+fn play(seed: u64, settings: Settings) {
+    let mut world = World::new(seed, settings);
+    for _ in 0..600 {
+        world.step();
+    }
+    // From here on everything works, and one member accepts all.
+    for _ in 0..10_000 {
+        if world.partition.start() == RECORDS {
+            break;
+        }
+        let next = world.partition.next_offset(world.now_ms);
+        if let Some(from) = next.filter(|from| *from < RECORDS) {
+            let read = [records(0, RECORDS - 1)];
+            let got = world.partition.acquire(world.now_ms, &asked("e", 7), from, &read);
+            let accept = |first, last| Ack { first, last, kind: AckType::Accept };
+            let acks: Vec<_> = got.iter().map(|one| accept(one.first, one.last)).collect();
+            world.partition.acknowledge(world.now_ms, "e", &acks).unwrap();
+            world.accounted.extend(got.iter().flat_map(|one| one.first..=one.last));
+        }
+        world.note_given_up();
+        world.bury();
+        if world.writing.take().is_some() || world.partition.take_write().is_some() {
+            world.partition.written(true);
+        }
+        world.now_ms = world.partition.next_deadline().unwrap_or(0).max(world.now_ms);
+        world.partition.on_time(world.now_ms);
+    }
+    assert_eq!(world.partition.start(), RECORDS, "seed {seed}: somebody has a record for ever");
+    if settings.has_dead_letters {
+        let lost = (0..RECORDS).find(|offset| !world.accounted.contains(offset));
+        assert_eq!(lost, None, "seed {seed}: neither accepted nor a dead letter");
+    }
+}
+
+#[test]
+fn every_record_is_accepted_once_or_given_up() {
+    let first = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seeds = first.unwrap_or(1)..first.unwrap_or(1) + 400;
+    let pausing = Settings { deliveries_max: 2, backoff_ms: 50, backoff_max_ms: 400, ..SETTINGS };
+    for seed in seeds {
+        play(seed, SETTINGS);
+        play(seed, pausing);
+        play(seed, Settings { has_dead_letters: true, ..pausing });
+    }
+}

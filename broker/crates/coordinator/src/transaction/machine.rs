@@ -1,0 +1,283 @@
+//! The transactional ids of one partition of `__transaction_state`: see [`crate::coordinator::machine`].
+//!
+//! Invariants: an id whose transaction is decided has markers ordered until all its partitions know;
+//! nothing begins under it before. An open transaction is aborted after its timeout and a grace period.
+//! A request that meets a decided one is parked, and handled as if it had just come when that is over.
+//!
+//! - [`event`] goes in and comes out, [`record`] is what is written and replayed
+//! - [`state`]: one transactional id; [`known`]: all of them
+//! - [`init`]: a producer begins; [`add`]: what belongs to its transaction; [`end`]: how that ends
+//! - [`charges`]: the memory of an ID, and which principal pays for it
+//! - [`expire`]: ids that nobody uses are forgotten; [`view`]: what administrators see
+
+mod add;
+mod charges;
+pub(super) mod end;
+pub mod event;
+mod expire;
+mod init;
+mod known;
+pub mod record;
+pub mod state;
+pub mod view;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use protocol_codec::{ErrorCode, StrBytes};
+
+use self::event::{Answer, Event, Markers, Now, Outcome};
+use self::known::Known;
+use self::record::Record;
+use self::state::{Claim, Producer, Transaction, TransactionState};
+use self::view::Census;
+use super::TransactionConfig;
+use crate::runtime::budget::Owner;
+use crate::runtime::machine::MachineRecord as _;
+use crate::runtime::owned::owned_str;
+use crate::runtime::timer::Timers;
+use crate::runtime::{Limits, StateMachine};
+
+/// How long a request waits for the markers of a decided transaction, which are slow only if a partition is
+/// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
+pub const MARKER_WAIT_MS: i64 = 2_000;
+
+/// By how much a record grows at most until its transaction has ended: what is known of the next producer.
+const ENDING_BYTES_MAX: usize = 64;
+
+/// No record holds what a client asks for.
+#[derive(Debug)]
+struct TooLarge;
+
+#[derive(Debug)]
+pub struct Machine {
+    pub(super) config: Arc<TransactionConfig>,
+    pub(super) transactions: Known,
+    /// Requests that wait until the transaction of their id is finished.
+    parked: BTreeMap<StrBytes, Vec<Event>>,
+    /// Whose transaction is finished without the log saying so.
+    pub(super) unwritten: BTreeSet<StrBytes>,
+    pub(super) timers: Timers<TimerKey>,
+    pub(super) census: Census,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum TimerKey {
+    /// The timeout of an open transaction and the grace period after it have elapsed.
+    Timeout(StrBytes),
+    /// A transaction was loaded in a Prepare state.
+    Resume(StrBytes),
+    /// Parked requests have waited long enough.
+    Patience(StrBytes),
+    /// What is finished is written down.
+    Finished,
+    /// Ids that nobody uses are looked for.
+    Cleanup,
+}
+
+impl StateMachine for Machine {
+    const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
+
+    type Config = TransactionConfig;
+    type Record = Record;
+    type Event = Event;
+    type Answer = Answer;
+    type Order = Markers;
+
+    fn limits(config: &TransactionConfig) -> Limits {
+        let partition_count = config.topic_partitions;
+        Limits { partition_count, batch_bytes_max: config.record_bytes_max }
+    }
+
+    fn new(config: Arc<TransactionConfig>) -> Self {
+        let (transactions, parked) = (Known::new(Arc::clone(&config.budget)), BTreeMap::new());
+        let (unwritten, timers, census) = Default::default();
+        Self { config, transactions, parked, unwritten, timers, census }
+    }
+
+    fn replay(&mut self, record: &Record) {
+        let id = &record.transactional_id;
+        let state = |transaction: &Transaction| transaction.state;
+        let before = self.transactions.get(id).map(|known| known.state);
+        self.census.moved(before, record.transaction.as_ref().map(state));
+        match &record.transaction {
+            Some(transaction) => self.transactions.set(id, transaction),
+            None => self.transactions.remove(id),
+        }
+    }
+
+    /// No transaction writes to this topic.
+    fn replay_pending(&mut self, _producer_id: i64, _producer_epoch: i16, record: Record) {
+        self.replay(&record);
+    }
+
+    fn replay_end(&mut self, _producer_id: i64, _committed: bool) {}
+
+    /// What was decided goes on, and what is open has the rest of its time.
+    fn on_loaded(&mut self, now: Now) -> Outcome {
+        for (id, transaction) in self.transactions.busy() {
+            match transaction.state {
+                // A timer fires only while enough replicas are in sync for the write.
+                TransactionState::Prepare(_) => {
+                    self.timers.set(TimerKey::Resume(id.clone()), now.ms);
+                }
+                TransactionState::Ongoing => {
+                    let timeout_ms = i64::from(transaction.timeout_ms);
+                    let gone_ms = now.wall_ms.saturating_sub(transaction.started_ms);
+                    // A clock that was set back does not keep it open for longer.
+                    let left_ms = timeout_ms.saturating_sub(gone_ms).clamp(0, timeout_ms.max(0));
+                    // The grace period starts again, because the producer could not commit during the failover.
+                    let at_ms = self.abort_deadline_ms(now, left_ms);
+                    self.timers.set(TimerKey::Timeout(id.clone()), at_ms);
+                }
+                TransactionState::Empty | TransactionState::Complete(_) => {}
+            }
+        }
+        self.arm_cleanup(now);
+        Outcome::default()
+    }
+
+    fn handle(&mut self, now: Now, event: Event) -> Outcome {
+        let mut out = Outcome::default();
+        self.step(now, &mut out, event);
+        self.arm_cleanup(now);
+        out
+    }
+
+    fn handle_for(&mut self, now: Now, requester: Owner, event: Event) -> Outcome {
+        self.transactions.charges.requester = requester;
+        let out = self.handle(now, event);
+        self.transactions.charges.requester = None;
+        out
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.timers.next_deadline()
+    }
+
+    fn on_time(&mut self, now: Now) -> Outcome {
+        let mut out = Outcome::default();
+        while let Some(timer) = self.timers.pop_due(now.ms) {
+            match timer {
+                TimerKey::Timeout(id) => self.time_out(now, &mut out, &id),
+                TimerKey::Resume(id) => self.resume(&mut out, &id),
+                TimerKey::Patience(id) => self.give_up(&mut out, &id),
+                TimerKey::Finished => self.write_finished(&mut out),
+                TimerKey::Cleanup => self.clean_up(now, &mut out),
+            }
+        }
+        self.arm_cleanup(now);
+        out
+    }
+}
+
+impl Machine {
+    pub(super) fn step(&mut self, now: Now, out: &mut Outcome, event: Event) {
+        match event {
+            Event::Init(token, init) => self.init(now, out, token, init),
+            Event::Add(token, add) if self.is_being_finished(&add) => {
+                let id = add.transactional_id.clone();
+                self.park(now, &id, Event::Add(token, add));
+            }
+            Event::AddNow(token, add) if self.is_being_finished(&add) => {
+                out.reply(token, Answer::Done(ErrorCode::ConcurrentTransactions));
+            }
+            Event::Add(token, add) | Event::AddNow(token, add) => self.add(now, out, token, add),
+            Event::Verify(token, asked) => {
+                out.reply(token, Answer::Missing(self.missing(&asked)));
+            }
+            Event::End(token, end) => self.end(now, out, token, end),
+            Event::Finished { transactional_id, producer } => {
+                self.finished(now, out, &transactional_id, producer);
+            }
+            Event::Describe(token, ids) => {
+                let described = ids.iter().map(|id| self.describe(id)).collect();
+                out.reply(token, Answer::Described(described));
+            }
+            Event::List(token, filter) => {
+                out.reply(token, Answer::Listed(self.list(now, &filter)));
+            }
+        }
+    }
+
+    /// Returns the monotonic time at which to abort a transaction that times out in `timeout_ms`.
+    fn abort_deadline_ms(&self, now: Now, timeout_ms: i64) -> i64 {
+        now.ms.saturating_add(timeout_ms).saturating_add(self.config.abort_grace_ms)
+    }
+
+    /// The transactional id, if this is its producer.
+    pub(super) fn of_producer(
+        &self,
+        transactional_id: &StrBytes,
+        producer: Producer,
+    ) -> Result<Cow<'_, Transaction>, ErrorCode> {
+        let known = self.transactions.get(transactional_id);
+        let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        match known.claim(producer)? {
+            Claim::Current => Ok(known),
+            Claim::Repeated => Err(ErrorCode::ProducerFenced),
+        }
+    }
+
+    /// Writes what a client has made larger.
+    ///
+    /// # Errors
+    /// The log would refuse it, or what is written when the transaction ends.
+    fn write_if_it_fits(
+        &mut self,
+        out: &mut Outcome,
+        id: &StrBytes,
+        next: Transaction,
+    ) -> Result<(), TooLarge> {
+        let record = Record { transactional_id: owned_str(id), transaction: Some(next) };
+        if record.batch_size().saturating_add(ENDING_BYTES_MAX) > self.config.record_bytes_max {
+            return Err(TooLarge);
+        }
+        self.write_record(out, record);
+        Ok(())
+    }
+
+    /// Writes what is known of an id from now on.
+    pub(super) fn write(&mut self, out: &mut Outcome, id: &StrBytes, next: Transaction) {
+        let record = Record { transactional_id: owned_str(id), transaction: Some(next) };
+        self.write_record(out, record);
+    }
+
+    fn write_record(&mut self, out: &mut Outcome, record: Record) {
+        self.unwritten.remove(&record.transactional_id);
+        self.replay(&record);
+        out.records.push(record);
+    }
+
+    /// Has a request wait until the transaction of its id is finished.
+    pub(super) fn park(&mut self, now: Now, id: &StrBytes, event: Event) {
+        let parked = self.parked.entry(owned_str(id)).or_default();
+        if parked.is_empty() {
+            let at_ms = now.ms.saturating_add(MARKER_WAIT_MS);
+            self.timers.set(TimerKey::Patience(owned_str(id)), at_ms);
+        }
+        parked.push(event);
+    }
+
+    pub(super) fn take_parked(&mut self, id: &StrBytes) -> Vec<Event> {
+        self.timers.cancel(&TimerKey::Patience(id.clone()));
+        self.parked.remove(id).unwrap_or_default()
+    }
+}
+
+/// What is left to do for a decided transaction.
+pub(super) fn markers(
+    id: &StrBytes,
+    transaction: &Transaction,
+    decision: state::Decision,
+) -> Markers {
+    Markers {
+        transactional_id: id.clone(),
+        producer: transaction.ending(),
+        decision,
+        version: transaction.version,
+        partitions: transaction.partitions.clone(),
+    }
+}

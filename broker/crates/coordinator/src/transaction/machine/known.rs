@@ -1,0 +1,191 @@
+//! What is known of each transactional id. There may be millions of them (some applications take a new one
+//! for every few transactions), and nearly all are idle: those are kept as the log keeps them, in some 100
+//! bytes.
+
+use std::borrow::{Borrow, Cow};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol_codec::StrBytes;
+
+use super::charges::{self, Charges, IdOwner};
+use super::record;
+use super::state::{Transaction, TransactionState};
+use crate::runtime::budget::{Size, StateBudget, StateLimitExceeded};
+
+/// Transactions by id. An id is in one of the two.
+#[derive(Debug, Default)]
+pub(in crate::transaction) struct Known {
+    /// Open, or being finished.
+    busy: BTreeMap<StrBytes, (Transaction, IdOwner)>,
+    idle: HashSet<Idle>,
+    pub(super) charges: Charges,
+}
+
+impl Known {
+    pub(super) fn new(budget: Arc<StateBudget>) -> Self {
+        Self { charges: Charges::new(budget), ..Self::default() }
+    }
+
+    /// Checks whether an ID may grow to `size`.
+    ///
+    /// # Errors
+    /// The growth exceeds the memory limit.
+    pub(super) fn admit(&self, id: &str, size: Size) -> Result<(), StateLimitExceeded> {
+        let (owner, before) = self.charge(id);
+        self.charges.check(&owner, size.saturating_sub(before))
+    }
+
+    /// Returns the owner and the size of an ID. The size of an unknown ID is zero.
+    fn charge(&self, id: &str) -> (IdOwner, Size) {
+        match self.busy.get(id) {
+            Some((transaction, owner)) => (owner.clone(), charges::size(id, transaction)),
+            None => match self.idle.get(id.as_bytes()) {
+                Some(idle) => (idle.1.clone(), charges::idle_size(id)),
+                None => (None, Size::ZERO),
+            },
+        }
+    }
+
+    pub(in crate::transaction) fn len(&self) -> usize {
+        self.busy.len() + self.idle.len()
+    }
+
+    pub(in crate::transaction) fn get(&self, id: &str) -> Option<Cow<'_, Transaction>> {
+        let busy = self.busy.get(id).map(|(transaction, _)| Cow::Borrowed(transaction));
+        busy.or_else(|| self.idle.get(id.as_bytes())?.transaction().map(Cow::Owned))
+    }
+
+    pub(in crate::transaction) fn set(&mut self, id: &str, transaction: &Transaction) {
+        let (owner, before) = self.charge(id);
+        let owner = self.charges.resize(owner, before, charges::size(id, transaction));
+        let is_idle =
+            matches!(transaction.state, TransactionState::Empty | TransactionState::Complete(_));
+        if let Some(idle) = is_idle.then(|| Idle::new(id, transaction)).flatten() {
+            self.busy.remove(id);
+            self.idle.replace(Idle(idle.0, owner));
+        } else if let Some(known) = self.busy.get_mut(id) {
+            known.0.clone_from(transaction);
+            known.1 = owner;
+        } else {
+            self.idle.remove(id.as_bytes());
+            self.busy.insert(id.into(), (transaction.clone(), owner));
+        }
+    }
+
+    pub(in crate::transaction) fn remove(&mut self, id: &str) {
+        let (owner, before) = self.charge(id);
+        self.charges.resize(owner, before, Size::ZERO);
+        self.busy.remove(id);
+        self.idle.remove(id.as_bytes());
+    }
+
+    /// Those that are open or being finished.
+    pub(in crate::transaction) fn busy(&self) -> impl Iterator<Item = (&StrBytes, &Transaction)> {
+        self.busy.iter().map(|(id, (transaction, _))| (id, transaction))
+    }
+
+    /// All, in no order.
+    pub(in crate::transaction) fn iter(
+        &self,
+    ) -> impl Iterator<Item = (StrBytes, Cow<'_, Transaction>)> {
+        let busy = self.busy().map(|(id, known)| (id.clone(), Cow::Borrowed(known)));
+        let idle = self.idle.iter().filter_map(|idle| {
+            let id = std::str::from_utf8(idle.id()).ok()?;
+            Some((id.into(), Cow::Owned(idle.transaction()?)))
+        });
+        busy.chain(idle)
+    }
+}
+
+/// An id in one piece of memory: its length in two bytes, itself, and the value of its record. Then its owner.
+#[derive(Debug)]
+struct Idle(Box<[u8]>, IdOwner);
+
+impl Idle {
+    /// `None`: it does not fit.
+    fn new(id: &str, transaction: &Transaction) -> Option<Self> {
+        let length = u16::try_from(id.len()).ok()?.to_be_bytes();
+        let value = record::encode_value(transaction).ok()?;
+        Some(Self([&length, id.as_bytes(), &value].concat().into(), None))
+    }
+
+    fn parts(&self) -> (&[u8], &[u8]) {
+        let parts = self.0.split_first_chunk().and_then(|(length, rest)| {
+            rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
+        });
+        parts.unwrap_or_default()
+    }
+
+    fn id(&self) -> &[u8] {
+        self.parts().0
+    }
+
+    fn transaction(&self) -> Option<Transaction> {
+        record::decode_value(Bytes::copy_from_slice(self.parts().1)).ok()?
+    }
+}
+
+impl Borrow<[u8]> for Idle {
+    fn borrow(&self) -> &[u8] {
+        self.id()
+    }
+}
+
+impl Hash for Idle {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.id().hash(state);
+    }
+}
+
+impl PartialEq for Idle {
+    fn eq(&self, other: &Self) -> bool {
+        self.id() == other.id()
+    }
+}
+
+impl Eq for Idle {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction::state::{Decision, Producer};
+
+    #[test]
+    fn an_id_is_known_once_and_whole_whatever_it_does() {
+        let (mut known, id) = (Known::default(), StrBytes::from("id-ä"));
+        let mut transaction = Transaction::new(7, 60_000, 1_000);
+        for state in [
+            TransactionState::Empty,
+            TransactionState::Ongoing,
+            TransactionState::Prepare(Decision::Commit),
+            TransactionState::Complete(Decision::Commit),
+            TransactionState::Complete(Decision::Abort),
+            TransactionState::Ongoing,
+        ] {
+            transaction.state = state;
+            transaction.previous = transaction.producer;
+            transaction.producer = Producer { id: 7, epoch: transaction.producer.epoch + 1 };
+            transaction.updated_ms += 1;
+            known.set(&id, &transaction);
+            assert_eq!(known.get(&id).as_deref(), Some(&transaction));
+            assert_eq!(
+                known.iter().collect::<Vec<_>>(),
+                [(id.clone(), Cow::Borrowed(&transaction))]
+            );
+            assert_eq!(known.len(), 1);
+        }
+        known.remove(&id);
+        assert_eq!((known.len(), known.get(&id)), (0, None));
+    }
+
+    #[test]
+    fn an_idle_id_takes_little_room() {
+        let id = "transactional-id-of-a-sink-1234567";
+        let transaction = Transaction::new(1_000_000, 60_000, 1_700_000_000_000);
+        let idle = Idle::new(id, &transaction).unwrap();
+        assert!(idle.0.len() <= 90, "{}", idle.0.len());
+    }
+}

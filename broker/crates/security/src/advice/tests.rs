@@ -1,0 +1,113 @@
+//! What a secured node is told of its set-up, and what not.
+
+use broker_config::Sources;
+use broker_config::first_users;
+use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+
+use super::*;
+
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     username=\"node\" password=\"n\" user_node=\"n\" user_admin=\"a\";";
+
+/// One who is there, with the password `hush`, and one who was removed.
+fn users() -> ScramImage {
+    let there = first_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
+    let removed = MetadataRecord::RemoveUserScramCredential { user: "gone".into(), mechanism: 2 };
+    let records = [MetadataRecord::UserScramCredential(there[0].credential()), removed];
+    let position = LogPosition { index: 1, term: 1 };
+    apply(&MetadataImage::default(), position, &records).unwrap().scram
+}
+
+/// What is said of a node with these settings.
+fn said(more: &[&str]) -> String {
+    advice(&config(more), &NodeTls::default(), &users()).join("\n")
+}
+
+/// A node with two listeners for SASL with PLAIN, in a cluster, and these settings besides.
+fn config(more: &[&str]) -> BrokerConfig {
+    let jaas = |listener: &str| format!("listener.name.{listener}.plain.sasl.jaas.config={PLAIN}");
+    let mut overrides = vec![
+        "listeners=CLIENTS://localhost:9092,OPEN://localhost:9095,CONTROLLER://localhost:9093".to_owned(),
+        "listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
+            .to_owned(),
+        "inter.broker.listener.name=CLIENTS".to_owned(),
+        "controller.listener.names=CONTROLLER".to_owned(),
+        "controller.quorum.voters=1@localhost:9093,2@localhost:9193,3@localhost:9293".to_owned(),
+        "sasl.enabled.mechanisms=PLAIN".to_owned(),
+        "sasl.mechanism.inter.broker.protocol=PLAIN".to_owned(),
+        "sasl.mechanism.controller.protocol=PLAIN".to_owned(),
+        jaas("clients"),
+        jaas("controller"),
+    ];
+    overrides.extend(more.iter().map(|one| (*one).to_owned()));
+    BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
+}
+
+#[test]
+fn a_cluster_that_would_not_form_is_told_the_line_that_mends_it() {
+    let missing = said(&[AUTHORIZER, "super.users=User:admin"]);
+    assert!(missing.contains("know this one as User:node on listener CLIENTS"), "{missing}");
+    assert!(missing.contains("on listener CONTROLLER"), "{missing}");
+    assert!(missing.contains("super.users=User:admin;User:node"), "{missing}");
+    assert_eq!(said(&[AUTHORIZER, "super.users=User:admin;User:node"]), "");
+    assert_eq!(said(&["super.users=User:admin"]), "", "without an authorizer it does not matter");
+    let open =
+        "listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let anonymous = said(&[AUTHORIZER, "super.users=User:node", open]);
+    assert!(anonymous.contains("as User:ANONYMOUS on listener CONTROLLER"), "{anonymous}");
+}
+
+/// It waits for them, although it reaches all.
+#[test]
+fn a_node_that_does_not_listen_to_others_of_its_name_is_found_out() {
+    let unknown = |more: &[&str]| unknown_here(&config(more), &NodeTls::default());
+    assert_eq!(unknown(&[AUTHORIZER, "super.users=User:admin"]), Some(Principal::user("node")));
+    assert_eq!(unknown(&[AUTHORIZER, "super.users=User:admin;User:node"]), None);
+    assert_eq!(unknown(&[]), None);
+}
+
+#[test]
+fn acls_that_protect_nothing_are_named() {
+    let said = said(&[AUTHORIZER, "super.users=User:node;User:ANONYMOUS"]);
+    assert!(
+        said.contains("everybody who reaches OPEN://localhost:9095 may do everything"),
+        "{said}"
+    );
+}
+
+#[test]
+fn super_users_as_whom_nobody_can_log_in_are_named() {
+    let users = "super.users=User:node;User:admin;User:scram;User:ghost";
+    let plain = said(&[AUTHORIZER, users]);
+    assert!(plain.contains("nobody can log in as User:ghost, User:scram"), "{plain}");
+    assert!(plain.contains("Add user_ghost="), "{plain}");
+    const SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
+    let scram = said(&[AUTHORIZER, users, SCRAM]);
+    assert!(scram.contains("nobody can log in as User:ghost:"), "{scram}");
+    assert!(scram.contains("Set barnabas.add.scram=SCRAM-SHA-512=[name=ghost,"), "{scram}");
+    let first = "barnabas.add.scram=SCRAM-SHA-512=[name=ghost,password=boo]";
+    assert_eq!(said(&[AUTHORIZER, users, SCRAM, first]), "");
+    let gone = said(&[AUTHORIZER, "super.users=User:node;User:gone", SCRAM]);
+    assert!(gone.contains("name another user in super.users and barnabas.add.scram"), "{gone}");
+}
+
+#[test]
+fn first_users_whom_the_cluster_knows_otherwise_are_named() {
+    let first = |user: &str| said(&[&format!("barnabas.add.scram=SCRAM-SHA-512=[{user}]")]);
+    assert_eq!(first("name=scram,password=hush"), "");
+    assert_eq!(first("name=new,password=x"), "");
+    let changed = first("name=scram,password=old");
+    assert!(changed.contains("not used: scram has another password by now"), "{changed}");
+    assert!(!changed.contains("old"), "{changed}");
+    assert!(first("name=gone,password=x").contains("gone was removed"));
+}
+
+#[test]
+fn passwords_that_can_be_read_on_the_way_are_said() {
+    let local = "listeners=CLIENTS://:9092,OPEN://localhost:9095,CONTROLLER://localhost:9093";
+    assert!(said(&[local]).contains("everybody on the way can read the passwords"));
+    assert_eq!(said(&[]), "");
+}

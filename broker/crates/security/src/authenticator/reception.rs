@@ -1,0 +1,81 @@
+//! SASL where no broker answers: nodes that look for their cluster, or open their logs, let each other in too.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::{Bytes, BytesMut};
+use protocol_codec::ApiKey;
+use protocol_codec::frame::encode_response;
+use protocol_codec::header::RequestHeader;
+use protocol_codec::messages::{Message, Request, sasl_authenticate, sasl_handshake};
+use protocol_codec::wire::Reader;
+
+use super::Authenticator;
+use super::answers::{self, Ending};
+use crate::context::ConnectionInfo;
+use crate::sasl::exchange::Frame;
+
+/// What became of a frame.
+#[derive(Debug)]
+pub enum Received {
+    /// It is no part of the exchange, and may be answered.
+    Request(Bytes),
+    /// It was; this is the answer.
+    Answered(Bytes),
+    /// It was, and the client is refused: the connection is to end once this has left.
+    Refused(Bytes),
+}
+
+/// Takes what belongs to the exchange.
+///
+/// # Errors
+/// Nothing of the kind may come now: the connection is to end.
+pub async fn receive(
+    authenticator: &Arc<Authenticator>,
+    client: &ConnectionInfo,
+    frame: Bytes,
+) -> io::Result<Received> {
+    let Some(exchange) = client.exchange() else { return Ok(Received::Request(frame)) };
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let wall_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+    if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)? == Frame::Bare {
+        let answer = answers::bare_message(authenticator, client, wall_ms, &frame).await;
+        let answer = answer.ok_or_else(|| io::Error::other("the client is refused"))?;
+        let length = u32::try_from(answer.len()).unwrap_or(u32::MAX);
+        return Ok(Received::Answered([&length.to_be_bytes(), &answer[..]].concat().into()));
+    }
+    let mut reader = Reader::new(frame.clone());
+    let header = RequestHeader::decode(&mut reader).map_err(io::Error::other)?;
+    let version = header.api_version;
+    if !header.api_key.versions().contains(&version) {
+        return Ok(Received::Request(frame));
+    }
+    match header.api_key {
+        ApiKey::SaslHandshake => {
+            let request = sasl_handshake::Request::decode(&mut reader, version);
+            let request = request.map_err(io::Error::other)?;
+            let answer = answers::handshake(authenticator, client, version, request).await;
+            encode::<sasl_handshake::Request>(&header, answer)
+        }
+        ApiKey::SaslAuthenticate => {
+            let request = sasl_authenticate::Request::decode(&mut reader, version);
+            let request = request.map_err(io::Error::other)?;
+            let answer = answers::authenticate(authenticator, client, wall_ms, request).await;
+            encode::<sasl_authenticate::Request>(&header, answer)
+        }
+        _ => Ok(Received::Request(frame)),
+    }
+}
+
+fn encode<R: Request>(header: &RequestHeader, answer: Ending<R::Response>) -> io::Result<Received> {
+    let encode = |response| {
+        let (version, id) = (header.api_version, header.correlation_id);
+        let encoded = encode_response::<R>(BytesMut::new(), version, id, &response);
+        encoded.map(|encoded| encoded.buf.freeze()).map_err(io::Error::other)
+    };
+    Ok(match answer {
+        Ending::Open(response) => Received::Answered(encode(response)?),
+        Ending::Last(last) => Received::Refused(encode(last)?),
+    })
+}

@@ -1,0 +1,196 @@
+//! Whom SCRAM lets in, and what everybody else is asked.
+//!
+//! A name that nobody has is asked by a salt and a number of iterations that look like any other's and stay the same.
+//! Neither follows from a password: whoever can ask could else guess it at home.
+
+use std::fmt;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use aws_lc_rs::hmac;
+use broker_common::principal::Principal;
+use broker_common::salt;
+use broker_common::scram::{ScramKeys, ScramMechanism};
+use broker_config::SaslIdentity;
+use controller::MetadataImage;
+use controller::image::security::ScramShape;
+use parking_lot::Mutex;
+
+use super::Authenticator;
+use crate::delegation_tokens;
+use crate::delegation_tokens::TokenSecret;
+use crate::sasl::mechanism::{Credential, Login};
+use crate::sasl::scram::ScramUsers;
+
+/// What Kafka's tools give a password unless they are told otherwise.
+pub(super) const ITERATIONS: NonZeroU32 = NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).unwrap();
+
+/// What such a password looks like.
+const USUAL: ScramShape =
+    ScramShape { iterations: ITERATIONS.get().cast_signed(), salt_bytes: None };
+
+/// More shapes of passwords are not imitated: each costs a digest with every login.
+const SHAPES_MAX: usize = 100;
+
+/// Whom SCRAM lets in on one listener: the users in the metadata, and besides whoever has the password of this node,
+/// as long as the metadata has never known its user.
+///
+/// Without the second no cluster could begin whose nodes log in by SCRAM: who is to agree on its first users is not
+/// let in yet.
+#[derive(Debug)]
+pub(super) struct KnownUsers {
+    pub(super) authenticator: Arc<Authenticator>,
+    pub(super) listener: Arc<str>,
+    pub(super) own: Option<SaslIdentity>,
+}
+
+impl ScramUsers for KnownUsers {
+    fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
+        let login = |credential| Login {
+            principal: Principal::user(name),
+            expires_at_ms: None,
+            credential,
+        };
+        let image = self.authenticator.image.load();
+        if let Some(known) = image.scram.get(name, mechanism.code()) {
+            let keys = ScramKeys {
+                salt: known.salt.clone(),
+                iterations: u32::try_from(known.iterations).unwrap_or(0),
+                stored_key: known.stored_key.clone(),
+                server_key: known.server_key.clone(),
+            };
+            let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
+            return Some((keys, login(credential)));
+        }
+        let is_own = |own: &&SaslIdentity| {
+            own.user == name && !image.scram.is_removed(name, mechanism.code())
+        };
+        let own = self.own.as_ref().filter(is_own)?;
+        let asked = self.authenticator.decoys.of(&image, mechanism, name);
+        let keys = self.authenticator.own_keys.of(mechanism, own, asked);
+        let listener = (&*self.listener).into();
+        Some((keys, login(Credential::Configured { listener, user: name.into() })))
+    }
+
+    fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)> {
+        let config = self.authenticator.config.load();
+        let secret = TokenSecret::of_sasl(&config)?;
+        let image = self.authenticator.image.load();
+        let token = image.delegation_tokens.get(id)?;
+        if delegation_tokens::is_orphaned(token, &image, &config) {
+            return None;
+        }
+        Some((secret.scram_keys(id, mechanism), delegation_tokens::login(token)))
+    }
+
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys {
+        let image = self.authenticator.image.load();
+        let decoys = &self.authenticator.decoys;
+        let SaltParameters { salt, iterations } = if is_token {
+            decoys.of_token(&image, name)
+        } else {
+            decoys.of(&image, mechanism, name)
+        };
+        ScramKeys::from_salted_password(mechanism, &salt, salt.clone(), iterations.get())
+    }
+}
+
+/// The salt and iteration count that a SCRAM challenge sends to the client (RFC 5802).
+pub(super) struct SaltParameters {
+    salt: Vec<u8>,
+    iterations: NonZeroU32,
+}
+
+/// Makes up what is asked of a name that has no credential.
+#[derive(Debug)]
+pub(super) struct Decoys {
+    /// Until the metadata names a broker.
+    alone: hmac::Key,
+}
+
+impl Default for Decoys {
+    fn default() -> Self {
+        Self { alone: key(salt::random().as_bytes()) }
+    }
+}
+
+impl Decoys {
+    fn key(&self, image: &MetadataImage) -> hmac::Key {
+        // All nodes have to ask alike: else whoever compares two finds out who exists. The id of a directory is
+        // random, known to all of them, and shown only to who may describe the cluster, who can ask for its users too.
+        let shared = image.brokers.iter().find_map(|broker| broker.log_dirs.iter().min());
+        shared.map_or_else(|| self.alone.clone(), |id| key(id.as_bytes()))
+    }
+
+    /// Imitates a delegation token, which has the same salt for both mechanisms.
+    fn of_token(&self, image: &MetadataImage, id: &str) -> SaltParameters {
+        let digest = hmac::sign(&self.key(image), format!("token {id}").as_bytes());
+        let salt = digest.as_ref().iter().copied().take(delegation_tokens::SALT_BYTES).collect();
+        SaltParameters { salt, iterations: ITERATIONS }
+    }
+
+    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> SaltParameters {
+        let key = self.key(image);
+        let secret = |of: &str, shape: &ScramShape| {
+            let ScramShape { iterations, salt_bytes } = shape;
+            let look = format!("{iterations} {}", salt_bytes.unwrap_or(0));
+            hmac::sign(&key, format!("{look} {of} {name}").as_bytes())
+        };
+        // It looks like somebody's, or the look would tell who exists. Each name takes the shape that it likes best:
+        // when another comes or goes few change, and those wholly, as if they had a new password.
+        // The choice ignores the mechanism, because a real user's two credentials usually have the same shape.
+        let likes = |shape: &ScramShape| secret("likes", shape).as_ref().to_vec();
+        let shapes = image.scram.shapes(mechanism.code()).take(SHAPES_MAX);
+        let shape = shapes.max_by_key(likes).unwrap_or(USUAL);
+        let part = |part: usize| {
+            secret(&format!("salt {} {part}", mechanism.name()), &shape).as_ref().to_vec()
+        };
+        let salt = match shape.salt_bytes {
+            None => salt::text_of(&part(0)).into_bytes(),
+            Some(bytes) => (0..).flat_map(part).take(bytes).collect(),
+        };
+        let iterations = u32::try_from(shape.iterations).ok().and_then(NonZeroU32::new);
+        SaltParameters { salt, iterations: iterations.unwrap_or(ITERATIONS).max(ITERATIONS) }
+    }
+}
+
+fn key(secret: &[u8]) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, secret)
+}
+
+/// The keys of this node's own passwords, which take a millisecond to make.
+#[derive(Default)]
+pub(super) struct OwnKeys(Mutex<Vec<(SaslIdentity, ScramKeys)>>);
+
+/// Towards brokers and controllers, before and after a change.
+const OWN_KEYS_MAX: usize = 4;
+
+impl OwnKeys {
+    fn of(
+        &self,
+        mechanism: ScramMechanism,
+        identity: &SaslIdentity,
+        asked: SaltParameters,
+    ) -> ScramKeys {
+        let SaltParameters { salt, iterations } = asked;
+        let mut made = self.0.lock();
+        let is_same = |(of, keys): &&(SaslIdentity, ScramKeys)| {
+            of == identity && keys.salt == salt && keys.iterations == iterations.get()
+        };
+        if let Some((_, keys)) = made.iter().find(is_same) {
+            return keys.clone();
+        }
+        let keys = ScramKeys::from_password(mechanism, &identity.password, salt, iterations);
+        if made.len() >= OWN_KEYS_MAX {
+            made.clear();
+        }
+        made.push((identity.clone(), keys.clone()));
+        keys
+    }
+}
+
+impl fmt::Debug for OwnKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OwnKeys")
+    }
+}

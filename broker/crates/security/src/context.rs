@@ -1,0 +1,224 @@
+//! What a handler knows of the request it answers, besides the request itself.
+
+use std::any::Any;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::{Duration, Instant};
+
+use broker_common::extensions::Extensions;
+use broker_common::principal::Principal;
+use broker_config::SecurityProtocol;
+use parking_lot::Mutex;
+use protocol_codec::{ApiKey, StrBytes};
+use tokio::sync::watch;
+
+use crate::sasl::{Credential, Exchange};
+
+/// One request: its header and the connection it came by.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    pub api_key: ApiKey,
+    pub api_version: i16,
+    pub correlation_id: i32,
+    pub client_id: Option<StrBytes>,
+    pub connection: Arc<ConnectionInfo>,
+    pub received: Instant,
+    /// What the answer may take in memory.
+    pub answer_bytes_max: usize,
+}
+
+/// What is kept of the name and version of a client's software, as long as it is connected.
+const SOFTWARE_CHARS_MAX: usize = 100;
+
+/// One connection.
+#[derive(Debug)]
+pub struct ConnectionInfo {
+    /// Unique in this process.
+    pub id: u64,
+    /// The name of the listener that accepted it.
+    pub listener: Arc<str>,
+    pub kind: ListenerKind,
+    pub peer: SocketAddr,
+    pub protocol: SecurityProtocol,
+    /// When the connection was accepted.
+    pub opened: Instant,
+    /// See [`ConnectionInfo::is_internal`].
+    is_internal: bool,
+    /// Set once, by who has made sure of it.
+    principal: OnceLock<Principal>,
+    /// `None`: the listener has no SASL.
+    exchange: Option<Mutex<Exchange>>,
+    /// What ApiVersions said: name and version of the client's software.
+    client_software: OnceLock<(StrBytes, StrBytes)>,
+    /// See [`ConnectionInfo::hold`].
+    is_held: AtomicBool,
+    /// The number of [charges](crate::net::processing::Charge) that the connection holds or waits for.
+    pub charges: AtomicUsize,
+    /// State that higher layers keep for this connection, such as its quota usage.
+    pub extensions: Extensions,
+    /// See [`ConnectionInfo::count_as_client`].
+    client: OnceLock<watch::Receiver<()>>,
+    /// What is to end with the connection.
+    kept: OnceLock<Box<dyn Any + Send + Sync>>,
+}
+
+/// Nothing else of a connection starts while this is there.
+#[derive(Debug)]
+pub struct Hold<'a>(&'a AtomicBool);
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
+/// What a listener is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerKind {
+    /// Clients and brokers.
+    Broker,
+    /// One of `controller.listener.names`.
+    Controller,
+}
+
+/// The listener that a connection came by.
+#[derive(Clone, Debug)]
+pub struct ListenerInfo {
+    pub name: Arc<str>,
+    pub kind: ListenerKind,
+    pub protocol: SecurityProtocol,
+}
+
+impl RequestContext {
+    /// Returns the context for a request that the broker creates and handles itself, without a network connection.
+    pub fn internal(api_key: ApiKey, api_version: i16) -> Self {
+        let protocol = SecurityProtocol::Plaintext;
+        let listener = ListenerInfo { name: "".into(), kind: ListenerKind::Broker, protocol };
+        let mut connection = ConnectionInfo::new(0, &listener, (Ipv4Addr::LOCALHOST, 0).into());
+        connection.is_internal = true;
+        Self {
+            api_key,
+            api_version,
+            correlation_id: 0,
+            client_id: None,
+            connection: Arc::new(connection),
+            received: Instant::now(),
+            answer_bytes_max: usize::MAX,
+        }
+    }
+
+    /// Returns the time from the receipt of the request to the end of the client's SASL session (KIP-368), or
+    /// `Duration::MAX` if the session does not expire. A fetch must not wait longer than this.
+    pub fn session_time(&self) -> Duration {
+        let ends_at = self.connection.exchange().and_then(|exchange| exchange.lock().ends_at());
+        ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(self.received))
+    }
+
+    /// The client id, empty if there was none.
+    pub fn client_id(&self) -> StrBytes {
+        self.client_id.clone().unwrap_or_default()
+    }
+}
+
+impl ConnectionInfo {
+    /// A connection that nobody has authenticated on.
+    pub fn new(id: u64, at: &ListenerInfo, peer: SocketAddr) -> Self {
+        Self {
+            id,
+            listener: at.name.clone(),
+            kind: at.kind,
+            peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+            protocol: at.protocol,
+            opened: Instant::now(),
+            is_internal: false,
+            principal: OnceLock::new(),
+            exchange: at.protocol.has_sasl().then(Mutex::default),
+            client_software: OnceLock::new(),
+            is_held: AtomicBool::new(false),
+            charges: AtomicUsize::new(0),
+            extensions: Extensions::default(),
+            client: OnceLock::new(),
+            kept: OnceLock::new(),
+        }
+    }
+
+    /// Returns whether the broker itself is the sender. This is never true for a network connection.
+    pub fn is_internal(&self) -> bool {
+        self.is_internal
+    }
+
+    /// Who sends the requests. `User:ANONYMOUS` as long as nobody has authenticated.
+    pub fn principal(&self) -> &Principal {
+        static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
+        self.principal.get().unwrap_or(&ANONYMOUS)
+    }
+
+    /// Notes who it is, for good: a connection never changes its principal. False: it is somebody else
+    /// already.
+    pub fn authenticated_as(&self, principal: Principal) -> bool {
+        *self.principal.get_or_init(|| principal.clone()) == principal
+    }
+
+    /// How far the client is with SASL; `None` where the listener does not ask for it.
+    pub fn exchange(&self) -> Option<&Mutex<Exchange>> {
+        self.exchange.as_ref()
+    }
+
+    /// Whether the client has yet to say who he is.
+    pub fn is_stranger(&self) -> bool {
+        self.exchange.as_ref().is_some_and(|exchange| !exchange.lock().is_known())
+    }
+
+    /// Whether who sends the requests has shown a delegation token.
+    pub fn is_by_delegation_token(&self) -> bool {
+        let exchange = self.exchange.as_ref().map(Mutex::lock);
+        let credential = exchange.as_ref().and_then(|exchange| exchange.credential());
+        matches!(credential, Some(Credential::DelegationToken { .. }))
+    }
+
+    /// Has what comes next wait, also what would overlap with the request that says so: it has something to
+    /// do first. One at a time can say it, as nothing starts meanwhile.
+    pub fn hold(&self) -> Hold<'_> {
+        self.is_held.store(true, Ordering::Release);
+        Hold(&self.is_held)
+    }
+
+    pub fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the connection holds or waits for a part of the processing budget.
+    pub fn is_charged(&self) -> bool {
+        self.charges.load(Ordering::Relaxed) > 0
+    }
+
+    /// The peer's address as Kafka shows it to clients: `/127.0.0.1`.
+    pub fn client_host(&self) -> StrBytes {
+        StrBytes::from(format!("/{}", self.peer.ip()))
+    }
+
+    /// Subscribes this connection to `clients` until it ends, unless it is on a controller listener.
+    pub fn count_as_client(&self, clients: &watch::Sender<()>) {
+        if self.kind == ListenerKind::Broker {
+            self.client.get_or_init(|| clients.subscribe());
+        }
+    }
+
+    /// Has something dropped when the connection ends. The first time counts.
+    pub fn keep(&self, what: impl FnOnce() -> Box<dyn Any + Send + Sync>) {
+        self.kept.get_or_init(what);
+    }
+
+    /// Notes what the client says it is, or the beginning of it; the first word counts.
+    pub fn set_client_software(&self, name: &str, version: &str) {
+        // Copies: the strings are slices of the request's frame.
+        let kept =
+            |text: &str| StrBytes::from(text.chars().take(SOFTWARE_CHARS_MAX).collect::<String>());
+        let _ = self.client_software.set((kept(name), kept(version)));
+    }
+
+    pub fn client_software(&self) -> Option<&(StrBytes, StrBytes)> {
+        self.client_software.get()
+    }
+}

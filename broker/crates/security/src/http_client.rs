@@ -1,0 +1,32 @@
+//! Asking a web server, with the cryptography and the authorities that everything else here has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_config::tls::StoreConfig;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::tls::authorities;
+
+/// A client for this address, which believes the authorities of a truststore, or those of this machine.
+///
+/// # Errors
+/// There are none, and the address wants them.
+pub fn agent(
+    url: &str,
+    truststore: Option<&StoreConfig>,
+    answer_max: Duration,
+) -> Result<ureq::Agent, String> {
+    let certificates: Vec<Certificate<'static>> = if url.starts_with("https:") {
+        let authorities = authorities(truststore).map_err(|problem| problem.to_string())?;
+        authorities.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
+    } else {
+        Vec::new()
+    };
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .root_certs(RootCerts::new_with_certs(&certificates))
+        .build();
+    let config = ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(answer_max));
+    Ok(ureq::Agent::new_with_config(config.build()))
+}

@@ -1,0 +1,198 @@
+//! Who gets in, who does not, and how often the authorizer says yes or no: under the names that the JMX
+//! exporter gives Kafka's metrics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use broker_common::prometheus::exposition::{Exposition, Labels};
+use broker_common::prometheus::recent::Recent;
+use parking_lot::Mutex;
+
+/// The mechanism of who says by his certificate who he is.
+pub const BY_CERTIFICATE: &str = "SSL";
+
+/// The mechanism of who has named none that there is.
+pub const BY_NOTHING: &str = "none";
+
+/// Of what came of an attempt: the name of its rate and of its count, and what they tell.
+type Names = [(&'static str, &'static str); 2];
+
+const OUTCOMES: [Names; 4] = [
+    [
+        (
+            "kafka_server_socket_server_metrics_successful_authentication_rate",
+            "Clients a second that have said who they are.",
+        ),
+        (
+            "kafka_server_socket_server_metrics_successful_authentication_total",
+            "Clients that have said who they are.",
+        ),
+    ],
+    [
+        (
+            "kafka_server_socket_server_metrics_failed_authentication_rate",
+            "Clients a second that were not let in.",
+        ),
+        (
+            "kafka_server_socket_server_metrics_failed_authentication_total",
+            "Clients that were not let in.",
+        ),
+    ],
+    [
+        (
+            "kafka_server_socket_server_metrics_successful_reauthentication_rate",
+            "Clients a second that have said it again.",
+        ),
+        (
+            "kafka_server_socket_server_metrics_successful_reauthentication_total",
+            "Clients that have said it again.",
+        ),
+    ],
+    [
+        (
+            "kafka_server_socket_server_metrics_failed_reauthentication_rate",
+            "Clients a second that had to say it again and could not.",
+        ),
+        (
+            "kafka_server_socket_server_metrics_failed_reauthentication_total",
+            "Clients that had to say it again and could not.",
+        ),
+    ],
+];
+
+/// What came of an attempt to get in, or to stay in (KIP-368). The place of its names in [`OUTCOMES`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginOutcome {
+    Success,
+    Failure,
+    ReauthenticationSuccess,
+    ReauthenticationFailure,
+}
+
+/// Attempts by listener and mechanism. Names that strangers make up are not in it.
+#[derive(Debug, Default)]
+pub struct LoginMetrics {
+    by_way: Mutex<BTreeMap<Way, [Recent; OUTCOMES.len()]>>,
+}
+
+type Way = (Arc<str>, &'static str);
+
+impl LoginMetrics {
+    /// Shows this way in from now on, also as long as nobody takes it: an alarm compares with what was before.
+    pub fn expect(&self, listener: &Arc<str>, mechanism: &'static str, now: Instant) {
+        let new = || OUTCOMES.map(|_| Recent::new(now));
+        self.by_way.lock().entry((listener.clone(), mechanism)).or_insert_with(new);
+    }
+
+    pub fn note(
+        &self,
+        listener: &Arc<str>,
+        mechanism: &'static str,
+        outcome: LoginOutcome,
+        now: Instant,
+    ) {
+        let new = || OUTCOMES.map(|_| Recent::new(now));
+        let mut by_way = self.by_way.lock();
+        let counts = by_way.entry((listener.clone(), mechanism)).or_insert_with(new);
+        if let Some(count) = counts.get(outcome as usize) {
+            count.add_one();
+        }
+    }
+
+    pub fn collect(&self, now: Instant, out: &mut Exposition) {
+        for ((listener, mechanism), counts) in self.by_way.lock().iter() {
+            let labels = [("listener", &**listener), ("mechanism", mechanism)];
+            for ([rate, total], count) in OUTCOMES.iter().zip(counts) {
+                out.gauge(rate.0, rate.1, &labels, count.per_second(now));
+                out.counter(total.0, total.1, &labels, count.count());
+            }
+        }
+    }
+}
+
+/// What an authorizer has said.
+#[derive(Debug)]
+pub struct AuthorizerMetrics {
+    allowed: Recent,
+    denied: Recent,
+}
+
+impl AuthorizerMetrics {
+    pub fn new(now: Instant) -> Self {
+        Self { allowed: Recent::new(now), denied: Recent::new(now) }
+    }
+
+    pub fn note(&self, is_allowed: bool) {
+        if is_allowed { &self.allowed } else { &self.denied }.add_one();
+    }
+
+    /// `acls`: how many entries there are.
+    pub fn collect(&self, now: Instant, acls: usize, out: &mut Exposition) {
+        // One authorizer answers for the broker and the controller of a node.
+        let labels: Labels<'_> = &[
+            ("config", "authorizer.class.name"),
+            ("class", "StandardAuthorizer"),
+            ("role", "broker"),
+        ];
+        let [allowed, denied] = [&self.allowed, &self.denied].map(|one| 60.0 * one.per_second(now));
+        for (name, help, value) in [
+            (
+                "kafka_server_plugins_authorization_allowed_rate_per_minute",
+                "Questions a minute that the authorizer has answered by yes.",
+                allowed,
+            ),
+            (
+                "kafka_server_plugins_authorization_denied_rate_per_minute",
+                "Questions a minute that the authorizer has answered by no.",
+                denied,
+            ),
+            (
+                "kafka_server_plugins_authorization_request_rate_per_minute",
+                "Questions a minute to the authorizer.",
+                allowed + denied,
+            ),
+            ("kafka_server_plugins_acls_total_count", "Access control entries.", acls as f64),
+        ] {
+            out.gauge(name, help, labels, value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_way_in_is_shown_with_what_came_of_it() {
+        let (metrics, now) = (LoginMetrics::default(), Instant::now());
+        let clients: Arc<str> = "CLIENTS".into();
+        metrics.expect(&clients, "PLAIN", now);
+        for outcome in [
+            LoginOutcome::Success,
+            LoginOutcome::Failure,
+            LoginOutcome::Failure,
+            LoginOutcome::ReauthenticationSuccess,
+            LoginOutcome::ReauthenticationFailure,
+        ] {
+            metrics.note(&clients, BY_CERTIFICATE, outcome, now);
+        }
+        let mut out = Exposition::default();
+        metrics.collect(now, &mut out);
+        let text = out.finish();
+        for (what, by_certificate) in [
+            ("successful_authentication", 1),
+            ("failed_authentication", 2),
+            ("successful_reauthentication", 1),
+            ("failed_reauthentication", 1),
+        ] {
+            for (mechanism, count) in [("SSL", by_certificate), ("PLAIN", 0)] {
+                let line = format!(
+                    "kafka_server_socket_server_metrics_{what}_total{{listener=\"CLIENTS\",\
+                     mechanism=\"{mechanism}\"}} {count}"
+                );
+                assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+            }
+        }
+    }
+}

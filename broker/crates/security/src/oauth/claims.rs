@@ -1,0 +1,131 @@
+//! What the claims of a verified token must say, by the rules of Kafka's `BrokerJwtValidator`. Pure: the time
+//! is a parameter.
+
+use std::collections::BTreeSet;
+
+use broker_common::java_text;
+use broker_config::ClaimRules;
+use serde_json::Value;
+
+use super::jws::Object;
+
+/// Whom a token names, and until when.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bearer {
+    pub name: String,
+    pub expires_ms: i64,
+}
+
+/// Why the claims are not enough. Nothing of the token is in it but what the provider says of itself.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClaimError {
+    #[error("it has no claim {0:?} of the right type")]
+    Missing(String),
+    #[error("it has expired {0} s ago; the clock of this machine may be wrong")]
+    Expired(i64),
+    #[error("it is not valid for another {0} s; the clock of this machine may be wrong")]
+    NotYetValid(i64),
+    #[error("it expires before it was issued")]
+    Inconsistent,
+    #[error("it is for {found}, not for {expected:?}")]
+    Audience { found: String, expected: Vec<String> },
+    #[error("it was issued by {found}, not by {expected:?}")]
+    Issuer { found: String, expected: String },
+    #[error("its claim {0:?} names a scope twice, or an empty one")]
+    Scope(String),
+    #[error("its claim {0:?} starts or ends with a space or a control character")]
+    PaddedSubject(String),
+}
+
+/// Whom the claims name, if they are as this broker expects them.
+///
+/// # Errors
+/// [`ClaimError`].
+pub fn check(rules: &ClaimRules, claims: &Object, now_ms: i64) -> Result<Bearer, ClaimError> {
+    let now = now_ms.div_euclid(1000);
+    let expires = seconds(claims, "exp")?;
+    let issued = seconds(claims, "iat")?;
+    if now - rules.clock_skew_seconds >= expires {
+        return Err(ClaimError::Expired(now - expires));
+    }
+    if claims.contains_key("nbf") {
+        let not_before = seconds(claims, "nbf")?;
+        if now + rules.clock_skew_seconds < not_before {
+            return Err(ClaimError::NotYetValid(not_before - now));
+        }
+        if expires < not_before {
+            return Err(ClaimError::Inconsistent);
+        }
+    }
+    if expires < issued {
+        return Err(ClaimError::Inconsistent);
+    }
+    check_audience(rules, claims)?;
+    check_issuer(rules, claims)?;
+    check_scope(rules, claims)?;
+    let name = claims.get(&rules.sub_claim_name).and_then(Value::as_str).unwrap_or_default();
+    if name.is_empty() {
+        return Err(ClaimError::Missing(rules.sub_claim_name.clone()));
+    }
+    // Kafka trims the subject, which lets the identity provider's user "admin " act as "admin".
+    if java_text::trim(name) != name {
+        return Err(ClaimError::PaddedSubject(rules.sub_claim_name.clone()));
+    }
+    Ok(Bearer { name: name.to_owned(), expires_ms: expires.saturating_mul(1000) })
+}
+
+fn check_audience(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+    if rules.expected_audience.is_empty() {
+        return Ok(());
+    }
+    let is_expected = |audience: &Value| {
+        rules.expected_audience.iter().any(|expected| audience.as_str() == Some(expected))
+    };
+    match claims.get("aud") {
+        Some(Value::Array(audiences)) if audiences.iter().any(is_expected) => Ok(()),
+        Some(audience) if is_expected(audience) => Ok(()),
+        found => Err(ClaimError::Audience {
+            found: found.map_or("nobody".to_owned(), Value::to_string),
+            expected: rules.expected_audience.clone(),
+        }),
+    }
+}
+
+fn check_issuer(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+    let Some(expected) = &rules.expected_issuer else { return Ok(()) };
+    match claims.get("iss") {
+        Some(Value::String(issuer)) if issuer == expected => Ok(()),
+        found => Err(ClaimError::Issuer {
+            found: found.map_or("nobody".to_owned(), Value::to_string),
+            expected: expected.clone(),
+        }),
+    }
+}
+
+/// Nobody asks for scopes; Kafka refuses lists that make no sense.
+fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+    let name = &rules.scope_claim_name;
+    let scopes = match claims.get(name) {
+        Some(Value::Array(scopes)) => scopes.as_slice(),
+        Some(scope @ Value::String(_)) => std::slice::from_ref(scope),
+        _ => return Ok(()),
+    };
+    let mut seen = BTreeSet::new();
+    let is_new = |scope: &Value| {
+        let scope = java_text::trim(scope.as_str().unwrap_or_default());
+        !scope.is_empty() && seen.insert(scope.to_owned())
+    };
+    if scopes.iter().all(is_new) { Ok(()) } else { Err(ClaimError::Scope(name.clone())) }
+}
+
+/// A time in seconds since 1970; what is below a second does not count.
+fn seconds(claims: &Object, name: &str) -> Result<i64, ClaimError> {
+    let found = claims.get(name);
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a time too large for an i64 is its maximum"
+    )]
+    let number = found.and_then(|n| n.as_i64().or_else(|| n.as_f64().map(|n| n as i64)));
+    let seconds = number.filter(|seconds| *seconds >= 0);
+    seconds.ok_or_else(|| ClaimError::Missing(name.to_owned()))
+}

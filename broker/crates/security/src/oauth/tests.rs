@@ -1,0 +1,192 @@
+//! Signed tokens, with real keys of each kind.
+
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use serde_json::{Value, json};
+
+use super::*;
+
+const NOW_MS: i64 = 1_000_000_000;
+
+fn base64(bytes: impl AsRef<[u8]>) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
+}
+
+fn token(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let signed = format!("{}.{}", base64(header.to_string()), base64(claims.to_string()));
+    format!("{signed}.{}", base64(sign(signed.as_bytes())))
+}
+
+fn rules() -> ClaimRules {
+    ClaimRules {
+        expected_audience: vec!["other".to_owned(), "kafka".to_owned()],
+        expected_issuer: Some("https://idp".to_owned()),
+        clock_skew_seconds: 30,
+        scope_claim_name: "scope".to_owned(),
+        sub_claim_name: "sub".to_owned(),
+    }
+}
+
+fn claims() -> Value {
+    let now = NOW_MS / 1000;
+    json!({"sub": "alice", "aud": "kafka", "iss": "https://idp", "iat": now - 60, "exp": now + 60})
+}
+
+struct Rsa(RsaKeyPair);
+
+impl Rsa {
+    fn new() -> Self {
+        Self(RsaKeyPair::generate(KeySize::Rsa2048).unwrap())
+    }
+
+    fn jwk(&self, kid: &str) -> Value {
+        let key = self.0.public_key();
+        let (n, e) = (key.modulus(), key.exponent());
+        let [n, e] = [n, e].map(|part| base64(part.big_endian_without_leading_zero()));
+        json!({"kty": "RSA", "use": "sig", "kid": kid, "n": n, "e": e})
+    }
+
+    fn sign(&self, padding: &'static dyn signature::RsaEncoding, message: &[u8]) -> Vec<u8> {
+        let mut signature = vec![0; self.0.public_modulus_len()];
+        self.0.sign(padding, &SystemRandom::new(), message, &mut signature).unwrap();
+        signature
+    }
+}
+
+fn key_set(keys: &[Value]) -> KeySet {
+    KeySet::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap()
+}
+
+#[test]
+fn each_kind_of_key_vouches_for_its_own_tokens() {
+    let alice = Ok(Bearer { name: "alice".to_owned(), expires_ms: NOW_MS + 60_000 });
+    let rsa = Rsa::new();
+    let mut keys = vec![rsa.jwk("rsa")];
+    let mut tokens = Vec::new();
+    let paddings: [(&str, &'static dyn signature::RsaEncoding); 3] = [
+        ("RS256", &signature::RSA_PKCS1_SHA256),
+        ("RS512", &signature::RSA_PKCS1_SHA512),
+        ("PS384", &signature::RSA_PSS_SHA384),
+    ];
+    for (algorithm, padding) in paddings {
+        let header = json!({"alg": algorithm, "kid": "rsa"});
+        tokens.push(token(&header, &claims(), |message| rsa.sign(padding, message)));
+    }
+    for (algorithm, curve, signing) in [
+        ("ES256", "P-256", &signature::ECDSA_P256_SHA256_FIXED_SIGNING),
+        ("ES384", "P-384", &signature::ECDSA_P384_SHA384_FIXED_SIGNING),
+        ("ES512", "P-521", &signature::ECDSA_P521_SHA512_FIXED_SIGNING),
+    ] {
+        let pair = EcdsaKeyPair::generate(signing).unwrap();
+        let point = &pair.public_key().as_ref()[1..];
+        let (x, y) = point.split_at(point.len() / 2);
+        keys.push(json!({"kty": "EC", "crv": curve, "x": base64(x), "y": base64(y)}));
+        let sign =
+            |message: &[u8]| pair.sign(&SystemRandom::new(), message).unwrap().as_ref().to_vec();
+        tokens.push(token(&json!({ "alg": algorithm }), &claims(), sign));
+    }
+    let ed = Ed25519KeyPair::generate().unwrap();
+    keys.push(json!({"kty": "OKP", "crv": "Ed25519", "x": base64(ed.public_key())}));
+    tokens.push(token(&json!({"alg": "EdDSA"}), &claims(), |m| ed.sign(m).as_ref().to_vec()));
+
+    let set = key_set(&keys);
+    for token in &tokens {
+        assert_eq!(signed(token, &rules(), &set, NOW_MS), alice);
+        // Other claims under the same signature.
+        let (header, rest) = token.split_once('.').unwrap();
+        let mallory = base64(claims().to_string().replace("alice", "admin"));
+        let forged = format!("{header}.{mallory}.{}", rest.split_once('.').unwrap().1);
+        let refused = signed(&forged, &rules(), &set, NOW_MS);
+        assert_eq!(refused, Err(Refused::Unverified(Unverified::Signature)));
+    }
+}
+
+/// What has broken others: `none`, and the public key as a shared secret.
+#[test]
+fn a_token_does_not_choose_how_it_is_verified() {
+    let rsa = Rsa::new();
+    let set = key_set(&[rsa.jwk("a"), json!({"kty": "oct", "kid": "s", "k": base64("secret")})]);
+    let public = rsa.0.public_key().as_der().unwrap();
+    let hmac = |key: &[u8], message: &[u8]| {
+        let key = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, key);
+        aws_lc_rs::hmac::sign(&key, message).as_ref().to_vec()
+    };
+    let rs256 = |message: &[u8]| rsa.sign(&signature::RSA_PKCS1_SHA256, message);
+    let stranger = Rsa::new();
+    let forged = [
+        token(&json!({"alg": "none"}), &claims(), |_| Vec::new()),
+        token(&json!({"alg": "None", "kid": "a"}), &claims(), |_| Vec::new()),
+        token(&json!({"alg": "HS256"}), &claims(), |message| hmac(public.as_ref(), message)),
+        token(&json!({"alg": "HS256", "kid": "s"}), &claims(), |message| hmac(b"secret", message)),
+        token(&json!({}), &claims(), rs256),
+        token(&json!({"alg": "ES256"}), &claims(), rs256),
+        token(&json!({"alg": "RS256", "kid": "b"}), &claims(), rs256),
+        token(&json!({"alg": "RS256", "kid": "a", "crit": ["b64"]}), &claims(), rs256),
+        token(&json!({"alg": "RS256", "kid": "a"}), &claims(), |message| {
+            stranger.sign(&signature::RSA_PKCS1_SHA256, message)
+        }),
+    ];
+    for token in forged {
+        let refused = signed(&token, &rules(), &set, NOW_MS);
+        assert!(matches!(refused, Err(Refused::Unverified(_))), "{token}: {refused:?}");
+    }
+    let good = token(&json!({"alg": "RS256", "kid": "a"}), &claims(), rs256);
+    assert!(signed(&good, &rules(), &set, NOW_MS).is_ok());
+    assert!(signed(&good, &rules(), &KeySet::default(), NOW_MS).is_err());
+}
+
+#[test]
+fn claims_are_judged_by_kafkas_rules() {
+    let check = |changes: &[(&str, Value)]| {
+        let mut claims = claims();
+        for (name, value) in changes {
+            claims[*name] = value.clone();
+        }
+        claims::check(&rules(), claims.as_object().unwrap(), NOW_MS).map(|bearer| bearer.name)
+    };
+    let now = NOW_MS / 1000;
+    for accepted in [
+        vec![],
+        vec![("aud", json!(["x", "kafka"]))],
+        vec![("exp", json!(now - 29))],
+        vec![("nbf", json!(now + 30))],
+        vec![("exp", json!(1_000_000.5e3))],
+        vec![("scope", json!("read write"))],
+        vec![("scope", json!(["read", "write"]))],
+        vec![("scope", json!(7))],
+    ] {
+        assert_eq!(check(&accepted), Ok("alice".to_owned()), "{accepted:?}");
+    }
+    for (refused, part) in [
+        (("exp", json!(now - 30)), "expired 30 s ago"),
+        (("exp", Value::Null), "no claim \"exp\""),
+        (("exp", json!("soon")), "no claim \"exp\""),
+        (("iat", Value::Null), "no claim \"iat\""),
+        (("iat", json!(now + 61)), "expires before"),
+        (("nbf", json!(now + 31)), "not valid for another 31 s"),
+        (("aud", json!("x")), "it is for \"x\", not for"),
+        (("aud", Value::Null), "not for"),
+        (("aud", json!([])), "not for"),
+        (("iss", json!("https://idp/")), "issued by \"https://idp/\""),
+        (("sub", json!("")), "no claim \"sub\""),
+        (("sub", json!(" alice")), "starts or ends with a space"),
+        (("sub", json!("alice\u{0}")), "starts or ends with a space"),
+        (("sub", json!(7)), "no claim \"sub\""),
+        (("scope", json!(["a", "a"])), "names a scope twice"),
+        (("scope", json!("")), "or an empty one"),
+    ] {
+        let said = check(std::slice::from_ref(&refused)).unwrap_err().to_string();
+        assert!(said.contains(part), "{refused:?}: {said}");
+    }
+}
+
+#[test]
+fn what_is_no_set_of_keys_is_refused() {
+    let encryption = json!({"keys": [{"kty": "RSA", "use": "enc", "n": "AQ", "e": "AQ"}]});
+    for wrong in ["", "[]", "{}", r#"{"keys":[]}"#, &encryption.to_string()] {
+        assert!(KeySet::parse(wrong.as_bytes()).is_err(), "{wrong}");
+    }
+}

@@ -1,0 +1,116 @@
+//! Tokens that nobody has signed: whoever can write JSON is whom he likes. For development, and only where the
+//! JAAS settings ask for it (`unsecured...` options). The rules are those of Kafka's
+//! `OAuthBearerUnsecuredValidatorCallbackHandler`.
+
+use std::collections::BTreeSet;
+
+use broker_common::java_text;
+use broker_config::oauth::UnsecuredRules;
+use serde_json::Value;
+
+use super::claims::Bearer;
+use super::jws::{Jws, Object};
+
+/// Why a token is refused, and the scope that it lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unacceptable {
+    pub why: &'static str,
+    pub missing_scope: Option<String>,
+}
+
+/// Whom a token names.
+///
+/// # Errors
+/// [`Unacceptable`].
+pub fn check(rules: &UnsecuredRules, token: &str, now_ms: i64) -> Result<Bearer, Unacceptable> {
+    let refuse = |why| Unacceptable { why, missing_scope: None };
+    let jws = Jws::parse(token).map_err(|_| refuse("it is no token"))?;
+    if jws.header("alg") != Some("none") || !jws.signature.is_empty() {
+        return Err(refuse("it is signed, and this listener takes unsecured tokens only"));
+    }
+    let expires = time_ms(&jws.claims, "exp").map_err(refuse)?.ok_or(refuse("it has no exp"))?;
+    let issued = time_ms(&jws.claims, "iat").map_err(refuse)?;
+    if issued.is_some_and(|issued| issued > now_ms + rules.clock_skew_ms) {
+        return Err(refuse("it was issued in the future"));
+    }
+    if now_ms - rules.clock_skew_ms >= expires {
+        return Err(refuse("it has expired"));
+    }
+    if issued.is_some_and(|issued| expires <= issued) {
+        return Err(refuse("it expires before it was issued"));
+    }
+    let name = jws.claims.get(&rules.principal_claim_name).and_then(Value::as_str);
+    let name = name
+        .filter(|name| !java_text::trim(name).is_empty())
+        .ok_or(refuse("its principal claim is missing or empty"))?;
+    let scope = scope(rules, &jws.claims);
+    if rules.required_scope.iter().any(|wanted| !scope.contains(wanted.as_str())) {
+        let missing_scope = Some(format!("[{}]", rules.required_scope.join(", ")));
+        return Err(Unacceptable { why: "it lacks a scope", missing_scope });
+    }
+    Ok(Bearer { name: name.to_owned(), expires_ms: expires })
+}
+
+fn scope<'a>(rules: &UnsecuredRules, claims: &'a Object) -> BTreeSet<&'a str> {
+    let scopes = match claims.get(&rules.scope_claim_name) {
+        Some(Value::Array(scopes)) => scopes.as_slice(),
+        Some(scope) => std::slice::from_ref(scope),
+        None => &[],
+    };
+    scopes.iter().filter_map(Value::as_str).map(java_text::trim).collect()
+}
+
+fn time_ms(claims: &Object, name: &str) -> Result<Option<i64>, &'static str> {
+    let Some(found) = claims.get(name) else { return Ok(None) };
+    let seconds = found.as_f64().ok_or("a time is no number")?;
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a time too large for an i64 is its maximum"
+    )]
+    Ok(Some((seconds * 1000.0).round() as i64))
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+
+    use super::*;
+
+    fn token(header: &str, claims: &str) -> String {
+        let [header, claims] = [header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
+        format!("{header}.{claims}.")
+    }
+
+    #[test]
+    fn tokens_are_judged_as_by_kafka() {
+        let options = [
+            ("unsecuredValidatorPrincipalClaimName", "name"),
+            ("unsecuredValidatorRequiredScope", "read  write"),
+            ("unsecuredValidatorAllowableClockSkewMs", "1000"),
+        ];
+        let option = |name: &str| options.iter().find(|(key, _)| *key == name).map(|(_, v)| *v);
+        let rules = UnsecuredRules::new(option).unwrap();
+        let none = r#"{"alg":"none"}"#;
+        let both = r#""scope":["write","read"]"#;
+        let alice = Ok(Bearer { name: "alice".to_owned(), expires_ms: 100_500 });
+        let good = token(none, &format!(r#"{{"name":"alice","exp":100.5,"iat":99,{both}}}"#));
+        assert_eq!(check(&rules, &good, 98_000), alice);
+        assert_eq!(check(&rules, &good, 101_499), alice);
+        for (header, claims, now_ms, why) in [
+            (r#"{"alg":"HS256"}"#, r#"{"name":"a","exp":100}"#, 0, "it is signed"),
+            (none, r#"{"name":"a"}"#, 0, "it has no exp"),
+            (none, r#"{"name":"a","exp":"soon"}"#, 0, "a time is no number"),
+            (none, r#"{"name":"a","exp":100}"#, 101_000, "it has expired"),
+            (none, r#"{"name":"a","exp":100,"iat":10}"#, 8_999, "it was issued in the future"),
+            (none, r#"{"name":"a","exp":10,"iat":10}"#, 9_500, "it expires before"),
+            (none, r#"{"sub":"a","exp":100}"#, 0, "its principal claim is missing or empty"),
+            (none, r#"{"name":"a","exp":100,"scope":"read"}"#, 0, "it lacks a scope"),
+        ] {
+            let refused = check(&rules, &token(header, claims), now_ms).unwrap_err();
+            assert!(refused.why.starts_with(why), "{claims}: {refused:?}");
+            let scope = (why == "it lacks a scope").then(|| "[read, write]".to_owned());
+            assert_eq!(refused.missing_scope, scope);
+        }
+        assert!(check(&rules, "x.y", 0).is_err());
+    }
+}

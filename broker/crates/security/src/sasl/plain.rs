@@ -1,0 +1,137 @@
+//! PLAIN (RFC 4616): name and password in one message, as they are.
+
+use std::fmt;
+use std::sync::Arc;
+
+use broker_common::principal::Principal;
+use broker_config::LoginModules;
+use subtle::ConstantTimeEq as _;
+
+use super::mechanism::{Credential, Login, Mechanism, Refusal, Step};
+
+/// The server's side. The users are those of the listener's JAAS settings (`user_NAME="PASSWORD"`).
+pub struct PlainServer {
+    listener: Arc<str>,
+    users: Arc<LoginModules>,
+    claimed: Option<String>,
+}
+
+impl PlainServer {
+    pub fn new(listener: Arc<str>, users: Arc<LoginModules>) -> Self {
+        Self { listener, users, claimed: None }
+    }
+}
+
+impl fmt::Debug for PlainServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PlainServer").field("claimed", &self.claimed).finish_non_exhaustive()
+    }
+}
+
+impl Mechanism for PlainServer {
+    fn step(&mut self, message: &[u8], _now_ms: i64) -> Result<Step, Refusal> {
+        // What is no UTF-8 is replaced, as Java does it, and is then nobody's name.
+        let message = String::from_utf8_lossy(message);
+        let parts: Vec<&str> = message.splitn(5, '\0').take(4).collect();
+        let [authorization_id, user, password] = parts[..] else {
+            let count = parts.len();
+            return Err(Refusal::told(format!(
+                "Invalid SASL/PLAIN response: expected 3 tokens, got {count}"
+            )));
+        };
+        let refuse = |why: &str| Err(Refusal::told(format!("Authentication failed: {why}")));
+        if user.is_empty() {
+            return refuse("username not specified");
+        }
+        self.claimed = Some(user.to_owned());
+        if password.is_empty() {
+            return refuse("password not specified");
+        }
+        let expected = self.users.plain_password(user);
+        if !is_password(expected, password) {
+            let refused = refuse("Invalid username or password");
+            return refused.map_err(|refusal| refusal.at_user(expected.is_some()));
+        }
+        if !authorization_id.is_empty() && authorization_id != user {
+            return refuse("Client requested an authorization id that is different from username");
+        }
+        let login = Login {
+            principal: Principal::user(user),
+            expires_at_ms: None,
+            credential: Credential::Configured {
+                listener: (&*self.listener).into(),
+                user: user.into(),
+            },
+        };
+        Ok(Step::Done { answer: Vec::new(), login })
+    }
+
+    fn claims(&self) -> Option<&str> {
+        self.claimed.as_deref()
+    }
+}
+
+/// Compares digests, which are equally long: the time says neither how much of a password is right, nor how
+/// long it is, nor whether there is such a user.
+fn is_password(expected: Option<&str>, given: &str) -> bool {
+    let digest =
+        |text: &str| aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+    let is_equal = digest(expected.unwrap_or_default()).as_ref().ct_eq(digest(given).as_ref());
+    bool::from(is_equal) && expected.is_some()
+}
+
+/// What a client sends.
+pub fn client_message(user: &str, password: &str) -> Vec<u8> {
+    format!("\0{user}\0{password}").into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+        username=\"admin\" password=\"a\" user_admin=\"a\" user_alice=\"al ice\" user_empty=\"\";";
+
+    fn step(message: &[u8]) -> Result<Login, String> {
+        let users = Arc::new(LoginModules::parse(JAAS).unwrap());
+        match PlainServer::new("A".into(), users).step(message, 0) {
+            Ok(Step::Done { answer, login }) if answer.is_empty() => Ok(login),
+            Ok(step) => panic!("{step:?}"),
+            Err(refusal) => Err(refusal.told.unwrap()),
+        }
+    }
+
+    #[test]
+    fn who_knows_the_password_gets_in() {
+        for message in [&client_message("alice", "al ice"), &b"alice\0alice\0al ice"[..]] {
+            assert_eq!(step(message).unwrap().principal.to_string(), "User:alice");
+        }
+    }
+
+    /// The sentences are Kafka's, word by word: clients show them.
+    #[test]
+    fn everybody_else_is_told_what_kafka_says() {
+        const WRONG: &str = "Authentication failed: Invalid username or password";
+        for (message, said) in [
+            (&b"\0alice\0alice"[..], WRONG),
+            (b"\0alice\0al ice ", WRONG),
+            (b"\0nobody\0x", WRONG),
+            // Their own name and password are no entry for others.
+            (b"\0name\0admin", WRONG),
+            (b"\0\xff\0x", WRONG),
+            (b"\0alice\0", "Authentication failed: password not specified"),
+            (b"\0empty\0", "Authentication failed: password not specified"),
+            (b"\0\0x", "Authentication failed: username not specified"),
+            (b"", "Invalid SASL/PLAIN response: expected 3 tokens, got 1"),
+            (b"a\0b", "Invalid SASL/PLAIN response: expected 3 tokens, got 2"),
+            (b"a\0b\0c\0d\0e\0f", "Invalid SASL/PLAIN response: expected 3 tokens, got 4"),
+            (
+                b"bob\0alice\0al ice",
+                "Authentication failed: Client requested an authorization id that is different from \
+                 username",
+            ),
+        ] {
+            assert_eq!(step(message), Err(said.to_owned()), "{}", message.escape_ascii());
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! What has been taken away from somebody who may still be connected.
+//!
+//! A session knows up to which position of the metadata log its credential was valid; one that was removed later ends
+//! it with the next request. A changed password removes nothing.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::mechanism::Credential;
+
+/// When more are remembered, they are forgotten, and everybody authenticates anew.
+const REMEMBERED_MAX: usize = 100_000;
+
+/// What somebody has shown holds no more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revoked;
+
+#[derive(Debug, Default)]
+pub(crate) struct Revocations {
+    /// The position of the last removal: who knows this one need not look further.
+    last: AtomicU64,
+    removed: Mutex<Removed>,
+}
+
+#[derive(Debug, Default)]
+struct Removed {
+    at: HashMap<Credential, u64>,
+    /// Sessions that are older than this end, whatever they have shown.
+    all_before: u64,
+}
+
+impl Revocations {
+    /// A credential was removed at this position of the metadata log.
+    pub(crate) fn revoke(&self, credential: Credential, position: u64) {
+        let mut removed = self.removed.lock();
+        if removed.at.len() >= REMEMBERED_MAX {
+            *removed = Removed { at: HashMap::new(), all_before: position };
+        }
+        removed.at.insert(credential, position);
+        drop(removed);
+        self.last.fetch_max(position, Ordering::Release);
+    }
+
+    /// Until which position a credential is valid that was so at `as_of`.
+    ///
+    /// # Errors
+    /// It has been removed since.
+    pub(crate) fn still_valid(&self, credential: &Credential, as_of: u64) -> Result<u64, Revoked> {
+        let last = self.last.load(Ordering::Acquire);
+        if last <= as_of {
+            return Ok(as_of);
+        }
+        let removed = self.removed.lock();
+        let at = removed.at.get(credential).copied().unwrap_or(0).max(removed.all_before);
+        if at > as_of { Err(Revoked) } else { Ok(last) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(name: &str) -> Credential {
+        Credential::Scram { user: name.into(), mechanism: 1 }
+    }
+
+    #[test]
+    fn only_older_sessions_of_who_was_removed_end() {
+        let revocations = Revocations::default();
+        revocations.revoke(user("a"), 10);
+        let valid = [9, 10, 11].map(|as_of| revocations.still_valid(&user("a"), as_of));
+        assert_eq!(valid, [Err(Revoked), Ok(10), Ok(11)]);
+        assert_eq!(revocations.still_valid(&user("b"), 3), Ok(10));
+        // Made again, and removed again.
+        revocations.revoke(user("a"), 20);
+        assert_eq!(revocations.still_valid(&user("a"), 11), Err(Revoked));
+    }
+
+    #[test]
+    fn what_is_remembered_is_bounded_and_errs_on_the_safe_side() {
+        let revocations = Revocations::default();
+        for position in 1..=REMEMBERED_MAX as u64 + 1 {
+            revocations.revoke(user(&position.to_string()), position);
+        }
+        let last = REMEMBERED_MAX as u64 + 1;
+        assert_eq!(revocations.still_valid(&user("1"), 0), Err(Revoked));
+        assert_eq!(revocations.still_valid(&user("b"), 5), Err(Revoked));
+        assert_eq!(revocations.still_valid(&user("b"), last), Ok(last));
+    }
+}

@@ -1,0 +1,183 @@
+//! SCRAM (RFC 5802): the client proves that he knows the password, the server that it knows the user, and
+//! neither sends anything that would help a listener or a thief.
+//!
+//! A user who does not exist is asked for a proof like any other, by a salt that is always the same for his name,
+//! and refused at the same place and after the same work as one with a wrong password.
+
+mod client;
+mod messages;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::sync::Arc;
+
+use broker_common::scram::ScramKeys;
+use broker_common::scram::ScramMechanism;
+use subtle::ConstantTimeEq as _;
+
+pub use client::ScramClient;
+
+use self::messages::{ClientFinal, ClientFirst, ServerFirst};
+use super::mechanism::{Login, Mechanism, Refusal, Step};
+
+/// The client's messages hold names, nonces and proofs, of some hundred bytes in all. What he says first is kept until
+/// he has answered, and is sent back to him: a stranger could else take half a megabyte three times.
+const MESSAGE_BYTES_MAX: usize = 8 << 10;
+
+/// Whom a server knows.
+pub trait ScramUsers: fmt::Debug + Send + Sync {
+    /// The keys of a user, and who he is once he has proven to know the password.
+    fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)>;
+
+    /// The keys of a delegation token, and its owner.
+    fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)>;
+
+    /// Returns stable substitute keys for an unknown user or, with `is_token`, an unknown delegation token.
+    ///
+    /// The two must be unrelated. Otherwise equal salts would show that no user has this name.
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys;
+}
+
+/// The server's side.
+#[derive(Debug)]
+pub struct ScramServer {
+    mechanism: ScramMechanism,
+    users: Arc<dyn ScramUsers>,
+    /// This server's part of the nonce.
+    nonce: String,
+    claimed: Option<String>,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    Begun,
+    /// The client has said who he is, and has been told what to prove.
+    Challenged(Box<Challenged>),
+    Over,
+}
+
+#[derive(Debug)]
+struct Challenged {
+    first: ClientFirst,
+    challenge: ServerFirst,
+    keys: ScramKeys,
+    /// `None`: there is no such user.
+    login: Option<Login>,
+}
+
+impl ScramServer {
+    /// `nonce` is random and never the same twice.
+    pub fn new(mechanism: ScramMechanism, users: Arc<dyn ScramUsers>, nonce: String) -> Self {
+        Self { mechanism, users, nonce, claimed: None, state: State::Begun }
+    }
+
+    fn challenge(&mut self, message: &[u8]) -> Result<Challenged, Refusal> {
+        let first = ClientFirst::parse(message)
+            .ok_or_else(|| Refusal::silent("Invalid SCRAM client first message format"))?;
+        self.claimed = Some(first.user.clone());
+        if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
+            return Err(Refusal::told(
+                "Authentication failed: Client requested an authorization id that is different from \
+                 username",
+            ));
+        }
+        let found = if first.is_token {
+            self.users.token(self.mechanism, &first.user)
+        } else {
+            self.users.user(self.mechanism, &first.user)
+        };
+        let decoy = self.users.decoy(self.mechanism, &first.user, first.is_token);
+        let (keys, login) = match found {
+            Some((keys, login)) => (keys, Some(login)),
+            None => (decoy, None),
+        };
+        if keys.iterations < ScramMechanism::ITERATIONS_MIN {
+            let (has, min) = (keys.iterations, ScramMechanism::ITERATIONS_MIN);
+            return Err(Refusal::silent(format!(
+                "the password of this user has {has} iterations, at least {min} are needed; set it anew"
+            )));
+        }
+        let nonce = format!("{}{}", first.nonce, self.nonce);
+        let challenge = ServerFirst { nonce, salt: keys.salt.clone(), iterations: keys.iterations };
+        Ok(Challenged { first, challenge, keys, login })
+    }
+}
+
+impl Challenged {
+    fn judge(
+        self,
+        mechanism: ScramMechanism,
+        message: &[u8],
+        now_ms: i64,
+    ) -> Result<Step, Refusal> {
+        let last = ClientFinal::parse(message)
+            .ok_or_else(|| Refusal::silent("Invalid SCRAM client final message format"))?;
+        // An old message with another nonce would still carry a valid proof of its own (CVE-2024-56128). librdkafka
+        // before 2.6.1 says its own part twice.
+        if !last.nonce.ends_with(&self.challenge.nonce) {
+            return Err(Refusal::silent("Invalid client nonce in the final client message"));
+        }
+        if last.channel_binding != self.first.gs2_header.as_bytes() {
+            return Err(Refusal::silent("the client wants a channel binding"));
+        }
+        let signed =
+            format!("{},{},{}", self.first.bare, self.challenge.text(), last.without_proof);
+        let signature = mechanism.hmac(&self.keys.stored_key, signed.as_bytes());
+        let client_key = xor(&signature, &last.proof);
+        let stored_key = mechanism.digest(&client_key);
+        let is_proven = last.proof.len() == signature.len()
+            && bool::from(stored_key.ct_eq(&self.keys.stored_key));
+        let signature = mechanism.hmac(&self.keys.server_key, signed.as_bytes());
+        match self.login {
+            Some(Login { expires_at_ms: Some(end), .. }) if is_proven && end < now_ms => {
+                Err(Refusal::told("The delegation token has expired"))
+            }
+            Some(login) if is_proven => {
+                Ok(Step::Done { answer: messages::server_final(&signature).into(), login })
+            }
+            login => Err(Refusal::silent(match (login.is_some(), self.first.is_token) {
+                (true, false) => "wrong password",
+                (false, false) => "there is no such user for this mechanism",
+                (true, true) => {
+                    "wrong secret; delegation.token.secret.key must be the same on all nodes"
+                }
+                (false, true) => {
+                    "the delegation token does not exist, its requester was removed, or delegation.token.secret.key is not set"
+                }
+            })
+            .at_user(login.is_some())),
+        }
+    }
+}
+
+impl Mechanism for ScramServer {
+    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
+        if message.len() > MESSAGE_BYTES_MAX {
+            self.state = State::Over;
+            return Err(Refusal::silent(format!(
+                "its SCRAM message has {} bytes, more than {MESSAGE_BYTES_MAX}",
+                message.len()
+            )));
+        }
+        match std::mem::replace(&mut self.state, State::Over) {
+            State::Begun => {
+                let challenged = self.challenge(message)?;
+                let answer = challenged.challenge.text().into_bytes();
+                self.state = State::Challenged(Box::new(challenged));
+                Ok(Step::Challenge(answer))
+            }
+            State::Challenged(challenged) => challenged.judge(self.mechanism, message, now_ms),
+            State::Over => Err(Refusal::silent("the exchange is over")),
+        }
+    }
+
+    fn claims(&self) -> Option<&str> {
+        self.claimed.as_deref()
+    }
+}
+
+fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
+    a.iter().zip(b).map(|(a, b)| a ^ b).collect()
+}

@@ -1,0 +1,202 @@
+//! SCRAM's two sides against each other, against the example of RFC 7677, and against forgers.
+
+use std::num::NonZeroU32;
+
+use broker_common::principal::Principal;
+
+use super::super::mechanism::Credential;
+use super::*;
+
+const ROUNDS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
+
+#[derive(Debug)]
+struct One {
+    name: &'static str,
+    keys: ScramKeys,
+}
+
+impl ScramUsers for One {
+    fn user(&self, _: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
+        let login = Login {
+            principal: Principal::user(name),
+            expires_at_ms: None,
+            credential: Credential::Scram { user: name.into(), mechanism: 1 },
+        };
+        (name == self.name).then(|| (self.keys.clone(), login))
+    }
+
+    fn token(&self, _: ScramMechanism, _: &str) -> Option<(ScramKeys, Login)> {
+        None
+    }
+
+    fn decoy(&self, mechanism: ScramMechanism, name: &str, _is_token: bool) -> ScramKeys {
+        ScramKeys::from_password(mechanism, "", name.into(), ROUNDS)
+    }
+}
+
+fn server(mechanism: ScramMechanism, name: &'static str, password: &str) -> ScramServer {
+    let salt = b"[m\x99h\x9d\x125\x8e\xec\xa0K\x14\x126\xfa\x81".to_vec();
+    let keys = ScramKeys::from_password(mechanism, password, salt, ROUNDS);
+    let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0".to_owned();
+    ScramServer::new(mechanism, Arc::new(One { name, keys }), nonce)
+}
+
+fn challenge(server: &mut ScramServer, message: &[u8]) -> Vec<u8> {
+    match server.step(message, 0) {
+        Ok(Step::Challenge(challenge)) => challenge,
+        other => panic!("{}: {other:?}", message.escape_ascii()),
+    }
+}
+
+#[test]
+fn the_example_of_rfc_7677() {
+    let mut server = server(ScramMechanism::Sha256, "user", "pencil");
+    let nonce = "rOprNGfwEbeRWgbNEkqO";
+    let client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", nonce);
+    assert_eq!(client.first(), b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
+    let challenge = challenge(&mut server, &client.first());
+    assert_eq!(
+        String::from_utf8_lossy(&challenge),
+        "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
+    );
+    let (last, expected) = client.answer(&challenge).unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&last),
+        "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
+         p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
+    );
+    let Ok(Step::Done { answer, login }) = server.step(&last, 0) else { panic!("refused") };
+    assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    assert!(expected.is(&answer) && !expected.is(b"v="));
+    assert_eq!(login.principal.to_string(), "User:user");
+    assert!(server.step(&last, 0).is_err());
+}
+
+#[test]
+fn both_sides_agree_whatever_the_name_and_the_password() {
+    for mechanism in ScramMechanism::ALL {
+        for (name, password) in [("a,b=c", "=2C,"), ("K.", "Schloss ä"), ("=3D", "\u{a0}")] {
+            let mut server = server(mechanism, name, password);
+            let client = ScramClient::new(mechanism, name, password, "abc");
+            let (last, expected) = client.answer(&challenge(&mut server, &client.first())).unwrap();
+            let Ok(Step::Done { answer, login }) = server.step(&last, 0) else { panic!("{name}") };
+            assert!(expected.is(&answer));
+            assert_eq!(&*login.principal.name, name);
+        }
+    }
+}
+
+#[test]
+fn who_does_not_exist_is_refused_like_one_with_a_wrong_password() {
+    let refusal = |name: &str, password: &str| {
+        let mut server = server(ScramMechanism::Sha512, "frieda", "secret");
+        let client = ScramClient::new(ScramMechanism::Sha512, name, password, "abc");
+        let challenge = challenge(&mut server, &client.first());
+        let (last, _) = client.answer(&challenge).unwrap();
+        assert_eq!(server.claims(), Some(name));
+        (server.step(&last, 0).unwrap_err().told, challenge.len())
+    };
+    let (wrong, nobody) = (refusal("frieda", "Secret"), refusal("sixteen-letters!", "secret"));
+    assert_eq!((wrong.clone(), wrong.0), (nobody, None));
+}
+
+/// Its own part of the nonce comes twice, and is signed so.
+#[test]
+fn old_librdkafka_gets_in() {
+    let mechanism = ScramMechanism::Sha256;
+    let mut server = server(mechanism, "user", "pencil");
+    let client = ScramClient::new(mechanism, "user", "pencil", "abc");
+    let challenge = challenge(&mut server, &client.first());
+    let challenge = ServerFirst::parse(&challenge).unwrap();
+    let salted = mechanism.salted_password("pencil", &challenge.salt, ROUNDS);
+    let client_key = mechanism.client_key(&salted);
+    let without_proof =
+        messages::client_final_without_proof("n,,", &format!("abc{}", challenge.nonce));
+    let signed = format!("n=user,r=abc,{},{without_proof}", challenge.text());
+    let signature = mechanism.hmac(&mechanism.digest(&client_key), signed.as_bytes());
+    let last = messages::client_final(&without_proof, &xor(&client_key, &signature));
+    assert!(matches!(server.step(last.as_bytes(), 0), Ok(Step::Done { .. })));
+}
+
+/// Whoever has seen an exchange, or changes one on its way, gets nothing by it.
+#[test]
+fn forged_final_messages_are_refused() {
+    let forge = |alter: &dyn Fn(String) -> String| {
+        let mut server = server(ScramMechanism::Sha256, "user", "pencil");
+        let client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", "abc");
+        let (last, _) = client.answer(&challenge(&mut server, &client.first())).unwrap();
+        server.step(alter(String::from_utf8(last).unwrap()).as_bytes(), 0)
+    };
+    assert!(forge(&|last| last).is_ok());
+    for (from, to) in [
+        ("r=abc", "r="),
+        ("r=abc", "r=abcabc"),
+        ("r=abc", "r=abd"),
+        ("c=biws", "c=biwsYQ=="),
+        ("c=biws", "c=eSws"),
+        ("c=biws,", ""),
+        (",p=", ",x=y,p="),
+        (",p=", ",p=AAAA"),
+        (",p=", ",q="),
+    ] {
+        assert!(forge(&|last| last.replacen(from, to, 1)).is_err(), "{from} -> {to}");
+    }
+    assert!(forge(&|last| last[..last.find(",p=").unwrap() + 3].to_owned()).is_err());
+}
+
+#[test]
+fn first_messages_that_kafka_takes_are_taken() {
+    for good in [
+        "n,,n=user,r=abc",
+        "n,a=user,n=user,r=abc",
+        "n,,m=x,n=user,r=abc",
+        "n,,n=user,r=abc,some=thing,tokenauth=false",
+    ] {
+        let challenge =
+            challenge(&mut server(ScramMechanism::Sha256, "user", "x"), good.as_bytes());
+        assert!(challenge.starts_with(b"r=abc%hv"), "{good}");
+    }
+    for bad in [
+        "",
+        "n,,",
+        "y,,n=user,r=abc",
+        "p=tls-unique,,n=user,r=abc",
+        "n,a=other,n=user,r=abc",
+        "n,,n=us=er,r=abc",
+        "n,,n=,r=abc",
+        "n,,n=user,r=",
+        "n,,n=user,r=a b",
+        "n,,n=user",
+        "n,,n=user,r=abc,1=2",
+        "n,,n=user,r=abc,",
+    ] {
+        let refused = server(ScramMechanism::Sha256, "user", "x").step(bad.as_bytes(), 0);
+        assert!(refused.is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn a_server_that_wants_something_else_gets_no_proof() {
+    for challenge in [
+        "",
+        "r=abc,s=AAAA,i=4096",
+        "r=xabcdef,s=AAAA,i=4096",
+        "r=abcdef,s=AAAA,i=1",
+        "r=abcdef,s=AAAA,i=4294967295",
+        "r=abcdef,s=A,i=4096",
+    ] {
+        let client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", "abc");
+        assert!(client.answer(challenge.as_bytes()).is_err(), "{challenge}");
+    }
+}
+
+#[test]
+fn nobody_is_kept_or_repeated_who_says_more_than_a_name_and_a_nonce() {
+    let step = |bytes: usize| {
+        let nonce = "a".repeat(bytes);
+        server(ScramMechanism::Sha256, "user", "pencil")
+            .step(format!("n,,n=user,r={nonce}").as_bytes(), 0)
+    };
+    assert!(step(1000).is_ok());
+    assert!(step(500_000).unwrap_err().why.contains("500012 bytes"));
+}

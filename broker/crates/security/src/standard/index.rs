@@ -1,0 +1,255 @@
+//! All access control entries, in the order in which they are asked for: by principal, kind of resource
+//! and name. So a question costs the same however many entries there are of others.
+//!
+//! An index never changes while somebody reads it: the next one is a copy that shares what is the same.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use broker_common::principal::Principal;
+use controller::acl::{ALL_OPERATIONS, ALLOW, AclBinding, HostPattern, WILDCARD};
+use controller::image::security::{AccessControlEntry, AclsImage};
+use imbl::HashMap;
+
+use super::by_name::{ByName, Left};
+use crate::{Operation, ResourceType};
+
+#[derive(Clone, Debug, Default)]
+pub struct AclIndex {
+    by_principal: HashMap<Principal, Kinds<Vec<Rule>>>,
+    /// What is said of `User:*`.
+    everybody: Kinds<Vec<Rule>>,
+    /// How many entries speak of a resource, whomever they mean.
+    spoken_of: Kinds<usize>,
+}
+
+/// Who asks, and from where.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'a> {
+    pub principal: &'a Principal,
+    pub address: IpAddr,
+}
+
+/// What decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found<'a> {
+    Acl(&'a AclBinding),
+    /// There are entries for this resource, and none allows it.
+    NoneAllows,
+    /// No entry speaks of this resource.
+    NoAcl,
+}
+
+/// A few kinds of resources, by Kafka's numbers.
+#[derive(Clone, Debug)]
+struct Kinds<T: Clone>(Vec<(i8, ByName<T>)>);
+
+/// An entry, read once.
+#[derive(Clone, Debug)]
+struct Rule {
+    entry: Arc<AccessControlEntry>,
+    host: HostPattern,
+    operations: Operations,
+}
+
+/// A set of operations, as bits at the places of Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Operations(u32);
+
+impl<T: Clone> Default for Kinds<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Clone + Default> Kinds<T> {
+    fn of(&self, kind: ResourceType) -> Option<&ByName<T>> {
+        self.0.iter().find(|(code, _)| *code == kind.code()).map(|(_, by_name)| by_name)
+    }
+
+    fn change(&mut self, acl: &AclBinding, change: impl FnOnce(&mut T) -> Left) {
+        let code = acl.resource_type;
+        let at = self.0.iter().position(|(known, _)| *known == code).unwrap_or_else(|| {
+            self.0.push((code, ByName::default()));
+            self.0.len() - 1
+        });
+        let Some((_, by_name)) = self.0.get_mut(at) else { return };
+        by_name.change(acl.pattern_type, &acl.resource_name, change);
+        if by_name.is_empty() {
+            self.0.remove(at);
+        }
+    }
+}
+
+impl AclIndex {
+    /// The index of `acls`, where this is that of `previous`.
+    pub fn following(&self, previous: &AclsImage, acls: &AclsImage) -> Self {
+        let mut next = self.clone();
+        for (old, new) in acls.changes_since(previous) {
+            if let Some(old) = old {
+                next.remove(old);
+            }
+            if let Some(new) = new {
+                next.add(new);
+            }
+        }
+        next
+    }
+
+    /// Whether an entry names this very resource.
+    pub fn names(&self, kind: ResourceType, name: &str) -> bool {
+        self.spoken_of.of(kind).is_some_and(|of| of.literal().contains_key(name))
+    }
+
+    fn add(&mut self, entry: &Arc<AccessControlEntry>) {
+        let acl = &entry.binding;
+        self.spoken_of.change(acl, |count| {
+            *count += 1;
+            Left::Something
+        });
+        let rule = Rule {
+            entry: entry.clone(),
+            host: HostPattern::new(&acl.host),
+            operations: Operations::of(acl),
+        };
+        self.change_rules(acl, |rules| {
+            rules.push(rule);
+            Left::Something
+        });
+    }
+
+    fn remove(&mut self, entry: &AccessControlEntry) {
+        let acl = &entry.binding;
+        self.spoken_of.change(acl, |count| {
+            *count = count.saturating_sub(1);
+            if *count == 0 { Left::Nothing } else { Left::Something }
+        });
+        self.change_rules(acl, |rules| {
+            rules.retain(|rule| rule.entry.id != entry.id);
+            if rules.is_empty() { Left::Nothing } else { Left::Something }
+        });
+    }
+
+    fn change_rules(&mut self, acl: &AclBinding, change: impl FnOnce(&mut Vec<Rule>) -> Left) {
+        // Who has no kind is nobody: Kafka refuses such entries, and once took them.
+        let Some(principal) = Principal::parse(&acl.principal) else { return };
+        if *principal.kind == *Principal::USER && *principal.name == *WILDCARD {
+            self.everybody.change(acl, change);
+            return;
+        }
+        let rules = self.by_principal.entry(principal.clone()).or_default();
+        rules.change(acl, change);
+        if rules.0.is_empty() {
+            self.by_principal.remove(&principal);
+        }
+    }
+
+    /// What is said of this client and of everybody about a kind of resource.
+    fn said_of(
+        &self,
+        principal: &Principal,
+        kind: ResourceType,
+    ) -> impl Iterator<Item = &ByName<Vec<Rule>>> + Clone {
+        let own = self.by_principal.get(principal).and_then(|kinds| kinds.of(kind));
+        own.into_iter().chain(self.everybody.of(kind))
+    }
+
+    /// What decides whether a client may do something to a resource. A denial counts more than
+    /// anything that allows it.
+    pub fn find(
+        &self,
+        client: Client<'_>,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> Found<'_> {
+        let mut allowing = None;
+        for said in self.said_of(client.principal, kind) {
+            for rule in said.of(name).flatten().filter(|rule| rule.speaks_of(client, operation)) {
+                if rule.denies() {
+                    return Found::Acl(&rule.entry.binding);
+                }
+                allowing = Some(&rule.entry.binding);
+            }
+        }
+        let is_spoken_of =
+            || self.spoken_of.of(kind).is_some_and(|of| of.of(name).next().is_some());
+        match allowing {
+            Some(acl) => Found::Acl(acl),
+            None if is_spoken_of() => Found::NoneAllows,
+            None => Found::NoAcl,
+        }
+    }
+
+    /// Whether there may be a resource of this kind to which the client may do something, as Kafka's
+    /// `authorizeByResourceType` guesses it: an entry for just this operation allows it, and none
+    /// denies it for everything that the former speaks of.
+    pub fn allows_any(&self, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
+        let said = self.said_of(client.principal, kind);
+        let has = |rules: &Vec<Rule>, denies: bool| {
+            let mut rules = rules.iter().filter(|rule| rule.denies() == denies);
+            rules.any(|rule| rule.names(operation) && rule.host.contains(client.address))
+        };
+        let denies = |rules: &Vec<Rule>| has(rules, true);
+        if said.clone().filter_map(ByName::of_all).any(denies) {
+            return false;
+        }
+        if said.clone().filter_map(ByName::of_all).any(|rules| has(rules, false)) {
+            return true;
+        }
+        let denied_by_prefix =
+            |name: &str| said.clone().any(|said| said.prefixes_of(name).any(denies));
+        let denied_by_name =
+            |name: &str| said.clone().filter_map(|said| said.literal().get(name)).any(denies);
+        said.clone().any(|one| {
+            let mut literal = one.literal().iter().filter(|(_, rules)| has(rules, false));
+            let mut prefixed = one.prefixed().iter().filter(|(_, rules)| has(rules, false));
+            literal.any(|(name, _)| !denied_by_name(name) && !denied_by_prefix(name))
+                || prefixed.any(|(name, _)| !denied_by_prefix(name))
+        })
+    }
+}
+
+impl Rule {
+    fn speaks_of(&self, client: Client<'_>, operation: Operation) -> bool {
+        self.operations.contains(operation) && self.host.contains(client.address)
+    }
+
+    /// Only what is said to allow something does; a newer word for it denies.
+    fn denies(&self) -> bool {
+        self.entry.binding.permission_type != ALLOW
+    }
+
+    /// Whether it is said of this operation, and not only implied.
+    fn names(&self, operation: Operation) -> bool {
+        [ALL_OPERATIONS, operation.code()].contains(&self.entry.binding.operation)
+    }
+}
+
+impl Operations {
+    /// Those that an entry speaks of. Who may read, write, delete or alter something may also see it;
+    /// who may not do that, may.
+    fn of(acl: &AclBinding) -> Self {
+        let bit = |operation: Operation| 1_u32 << operation.code();
+        if acl.operation == ALL_OPERATIONS {
+            return Self(u32::MAX);
+        }
+        let own = u32::try_from(acl.operation).ok().and_then(|code| 1_u32.checked_shl(code));
+        let own = own.unwrap_or_default();
+        let seeing = [Operation::Read, Operation::Write, Operation::Delete, Operation::Alter];
+        let implied = if acl.permission_type != ALLOW {
+            0
+        } else if seeing.map(bit).contains(&own) {
+            bit(Operation::Describe)
+        } else if own == bit(Operation::AlterConfigs) {
+            bit(Operation::DescribeConfigs)
+        } else {
+            0
+        };
+        Self(own | implied)
+    }
+
+    fn contains(self, operation: Operation) -> bool {
+        self.0 & 1 << operation.code() != 0
+    }
+}

@@ -1,0 +1,254 @@
+//! What the TLS of one listener is made of, its settings and the contents of the files that they name, and
+//! the two ends that are made of it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, fs};
+
+use broker_config::ConfigError;
+use broker_config::secret::Secret;
+use broker_config::tls::{ClientAuth, StoreConfig, StorePlace, TlsConfig};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
+use rustls_pki_types::{CertificateDer, UnixTime};
+
+use super::ServerSide;
+use super::identity::{Identity, IdentityError};
+use super::mapping::{MappingRules, RuleError};
+use super::protocols::{NothingSpoken, Spoken};
+use super::provider::provider;
+use super::store::{Passwords, Purpose, Store, StoreError};
+use super::trust::{PeerRole, Trust};
+use super::verify;
+
+/// Settings and contents of files, as they were at one moment.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Material {
+    pub(super) config: TlsConfig,
+    keystore: Option<Contents>,
+    truststore: Option<Contents>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Contents {
+    of: StoreConfig,
+    bytes: Vec<u8>,
+}
+
+/// Why a listener cannot speak TLS.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error("listener {listener}: {problem}")]
+    Listener { listener: String, problem: Problem },
+}
+
+/// What is wrong with its settings or files, and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum Problem {
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("{place} cannot be used: {source}")]
+    Store { place: String, source: StoreError },
+    #[error("{place} cannot be used: {source}")]
+    Identity { place: String, source: IdentityError },
+    #[error("{place} holds no certificate to trust")]
+    NobodyTrusted { place: String },
+    #[error("it has no certificate; set ssl.keystore.location and ssl.keystore.password")]
+    NoKeystore,
+    #[error("there is nobody to trust; set ssl.truststore.location")]
+    NoTruststore,
+    #[error(transparent)]
+    Spoken(#[from] NothingSpoken),
+    #[error("ssl.principal.mapping.rules: {0}")]
+    Rules(#[from] RuleError),
+    #[error(
+        "the certificate is for {is} and was for {was}; allow that with ssl.allow.dn.changes=true, or restart"
+    )]
+    OtherName { was: String, is: String },
+    #[error(
+        "the certificate names {lost} no more; allow that with ssl.allow.san.changes=true, or restart"
+    )]
+    LostNames { lost: String },
+    #[error("the certificate has expired on {day}")]
+    Expired { day: String },
+    #[error("the certificate is valid from {day} on; it is taken then, or compare the clocks")]
+    Early { day: String },
+    #[error(
+        "the truststore lacks the authority that the certificate of this node is from, so other nodes will \
+         not believe it; add that authority to ssl.truststore"
+    )]
+    StrangeToOthers,
+    #[error(transparent)]
+    Rustls(#[from] Error),
+}
+
+impl fmt::Debug for Material {
+    /// Without the keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Material").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl Problem {
+    pub(super) fn of(self, config: &TlsConfig) -> TlsError {
+        TlsError::Listener { listener: config.listener.clone(), problem: self }
+    }
+}
+
+/// Reads the authorities of a truststore, or those that this machine believes.
+///
+/// # Errors
+/// Why there are none.
+pub fn authorities(
+    truststore: Option<&StoreConfig>,
+) -> Result<Vec<CertificateDer<'static>>, Problem> {
+    let truststore = truststore.cloned().or_else(store_of_machine).ok_or(Problem::NoTruststore)?;
+    Ok(Contents::read(truststore)?.open(Purpose::Trust)?.trusted)
+}
+
+fn store_of_machine() -> Option<StoreConfig> {
+    let path = Trust::file_of_machine()?.to_owned();
+    Some(StoreConfig { place: StorePlace::File(path), password: None, key_password: None })
+}
+
+impl Material {
+    /// Reads the files.
+    pub(super) fn read(config: TlsConfig) -> Result<Self, Problem> {
+        let read = |store: &StoreConfig| Contents::read(store.clone());
+        let keystore = config.keystore.as_ref().map(read).transpose()?;
+        let truststore = config.truststore.clone().or_else(store_of_machine);
+        let truststore = truststore.map(Contents::read).transpose()?;
+        Ok(Self { config, keystore, truststore })
+    }
+
+    /// The end that others connect to.
+    pub(super) fn server(&self) -> Result<ServerSide, Problem> {
+        let config = &self.config;
+        let Spoken { provider, versions, warnings } =
+            Spoken::new(&config.enabled_protocols, &config.cipher_suites)?;
+        for warning in warnings {
+            tracing::warn!(listener = %config.listener, "{warning}");
+        }
+        let provider = Arc::new(provider);
+        let identity = self.identity(&provider)?.ok_or(Problem::NoKeystore)?;
+        let clients = match config.client_auth {
+            ClientAuth::None | ClientAuth::OnlyOfSsl => WebPkiClientVerifier::no_client_auth(),
+            auth => Arc::new(verify::Clients::new(self.trust(&provider)?, auth, &provider)),
+        };
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&versions)?
+            .with_client_cert_verifier(clients);
+        let shown = identity.shown().to_vec();
+        let mut server = builder.with_cert_resolver(Arc::new(identity));
+        match config.client_auth {
+            // Who comes back is spared the costly part of the handshake, and nothing is kept for it.
+            ClientAuth::None | ClientAuth::OnlyOfSsl => {
+                server.ticketer = aws_lc_rs::Ticketer::new()?;
+            }
+            // Who is known by his certificate shows it each time: it may have expired.
+            ClientAuth::Requested | ClientAuth::Required => {
+                server.session_storage = Arc::new(NoServerSessionStorage {});
+            }
+        }
+        Ok(ServerSide {
+            shown,
+            config: Arc::new(server),
+            rules: MappingRules::parse(&config.principal_mapping_rules)?,
+        })
+    }
+
+    /// The end that connects to others.
+    pub(super) fn client(&self) -> Result<ClientConfig, Problem> {
+        self.client_with(|provider| match self.trust(provider) {
+            // A node that is alone connects to nobody.
+            Err(Problem::NoTruststore) => Ok(Some(Trust::new(Vec::new(), provider))),
+            trust => trust.map(Some),
+        })
+    }
+
+    /// The end that connects to others and trusts whoever answers: it says nothing that they may not hear.
+    pub(super) fn client_of_anybody(&self) -> Result<ClientConfig, Problem> {
+        self.client_with(|_| Ok(None))
+    }
+
+    fn client_with(
+        &self,
+        trusts: impl FnOnce(&Arc<CryptoProvider>) -> Result<Option<Trust>, Problem>,
+    ) -> Result<ClientConfig, Problem> {
+        let config = &self.config;
+        let Spoken { provider, versions, .. } =
+            Spoken::new(&config.enabled_protocols, &config.cipher_suites)?;
+        let provider = Arc::new(provider);
+        let trust = trusts(&provider)?;
+        let servers = verify::Servers::new(trust, config.identifies_endpoints, &provider);
+        let builder = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&versions)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(servers));
+        Ok(match self.identity(&provider)? {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(identity)),
+            None => builder.with_no_client_auth(),
+        })
+    }
+
+    /// Whether who trusts the same as we do would believe us: other nodes have the same truststore.
+    pub(super) fn trusts_itself(&self) -> Result<(), Problem> {
+        let provider = Arc::new(provider());
+        let Some(identity) = self.identity(&provider)? else { return Ok(()) };
+        let Some((own, issuers)) = identity.shown().split_first() else { return Ok(()) };
+        let judged = self.trust(&provider)?.judge(PeerRole::Server, own, issuers, UnixTime::now());
+        match judged {
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                Err(Problem::StrangeToOthers)
+            }
+            // The rest is said when it matters: that it expires, for example.
+            _ => Ok(()),
+        }
+    }
+
+    /// The certificate that both ends show, with those of its issuers; none without a keystore.
+    pub(super) fn shown(&self) -> Result<Vec<CertificateDer<'static>>, Problem> {
+        let identity = self.identity(&provider())?;
+        Ok(identity.map_or_else(Vec::new, |identity| identity.shown().to_vec()))
+    }
+
+    fn identity(&self, provider: &CryptoProvider) -> Result<Option<Identity>, Problem> {
+        let Some(keystore) = &self.keystore else { return Ok(None) };
+        let identity = Identity::of(keystore.open(Purpose::Identity)?, provider);
+        let place = || keystore.of.to_string();
+        identity.map(Some).map_err(|source| Problem::Identity { place: place(), source })
+    }
+
+    fn trust(&self, provider: &Arc<CryptoProvider>) -> Result<Trust, Problem> {
+        let truststore = self.truststore.as_ref().ok_or(Problem::NoTruststore)?;
+        let trusted = truststore.open(Purpose::Trust)?.trusted;
+        if trusted.is_empty() {
+            return Err(Problem::NobodyTrusted { place: truststore.of.to_string() });
+        }
+        let trust = Trust::new(trusted, provider);
+        Ok(if self.config.truststore.is_some() { trust } else { trust.strict() })
+    }
+}
+
+impl Contents {
+    fn read(of: StoreConfig) -> Result<Self, Problem> {
+        let bytes = match &of.place {
+            StorePlace::File(path) => fs::read(path)
+                .map_err(|source| Problem::Unreadable { path: path.clone(), source })?,
+            StorePlace::Text { pem, .. } => pem.reveal().as_bytes().to_vec(),
+        };
+        Ok(Self { of, bytes })
+    }
+
+    fn open(&self, purpose: Purpose) -> Result<Store, Problem> {
+        let passwords = Passwords {
+            store: self.of.password.as_ref().map(Secret::reveal),
+            key: self.of.key_password.as_ref().map(Secret::reveal),
+        };
+        let store = Store::read(&self.bytes, passwords, purpose);
+        store.map_err(|source| Problem::Store { place: self.of.to_string(), source })
+    }
+}

@@ -1,0 +1,232 @@
+//! The TLS of all listeners of a node, which follows its settings and files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use broker_common::clock::Clock;
+use broker_config::{BrokerConfig, LiveConfig};
+use parking_lot::Mutex;
+use rustls_pki_types::{ServerName, UnixTime};
+
+use super::expiry::Expiry;
+use super::material::{Material, Problem, TlsError};
+use super::renewal::{Renewal, check_time, may_replace};
+use super::{ClientTls, ServerSide, ServerTls};
+
+/// How often files are compared with what was read.
+const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How this node speaks TLS, by listener.
+#[derive(Debug, Default)]
+pub struct NodeTls(BTreeMap<String, ListenerTls>);
+
+/// Its own listeners have a server's end; those of others that it connects to have a client's.
+#[derive(Debug)]
+struct ListenerTls {
+    server: Option<Arc<ServerTls>>,
+    client: Option<Arc<ClientTls>>,
+    /// Other nodes have the same truststore, and have to believe this one.
+    is_among_nodes: bool,
+    renewal: Mutex<Renewal>,
+    /// How many days the certificate had left when that was said last.
+    days_said: AtomicI64,
+}
+
+/// Both ends, made of one material.
+struct Ends {
+    server: Option<ServerSide>,
+    client: Option<rustls::ClientConfig>,
+}
+
+impl NodeTls {
+    /// Reads keys and certificates of all listeners that speak TLS.
+    ///
+    /// # Errors
+    /// What is wrong with the files or settings of a listener, and what to do.
+    pub fn open(config: &BrokerConfig) -> Result<Self, TlsError> {
+        let listeners = &config.listeners;
+        let own = listeners.bound.iter().chain(&listeners.controller).chain(&config.http.listeners);
+        let own: BTreeSet<&str> = own.map(|endpoint| endpoint.name.as_str()).collect();
+        let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);
+        let others: BTreeSet<&str> = others.map(String::as_str).collect();
+        let has_tls = |name: &&&str| listeners.protocol(name).has_tls();
+        let mut all = BTreeMap::new();
+        for name in own.union(&others).filter(has_tls) {
+            let tls = config.tls(name)?;
+            let opened = Material::read(tls.clone()).and_then(|material| {
+                let (serves, connects) = (own.contains(name), others.contains(name));
+                ListenerTls::new(material, serves, connects, !config.controller.quorum.is_empty())
+            });
+            all.insert((*name).to_owned(), opened.map_err(|problem| problem.of(&tls))?);
+        }
+        Ok(Self(all))
+    }
+
+    /// For those who connect to a listener of this node. None: it does not speak TLS.
+    pub fn server(&self, listener: &str) -> Option<&Arc<ServerTls>> {
+        self.0.get(listener)?.server.as_ref()
+    }
+
+    /// For connecting to this listener of other nodes. None: it does not speak TLS.
+    pub fn client(&self, listener: &str) -> Option<&Arc<ClientTls>> {
+        self.0.get(listener)?.client.as_ref()
+    }
+
+    /// The listeners of this node, and when their certificates expire.
+    pub fn expiries(&self) -> Vec<(&str, Expiry)> {
+        let mut expiries = Vec::new();
+        for (name, listener) in &self.0 {
+            let Some(server) = &listener.server else { continue };
+            expiries
+                .extend(Expiry::of(&server.0.load().shown).map(|expiry| (name.as_str(), expiry)));
+        }
+        expiries
+    }
+
+    /// Whether the listeners could go on with these settings.
+    ///
+    /// # Errors
+    /// What is wrong with the changed ones.
+    pub fn check(&self, config: &BrokerConfig) -> Result<(), TlsError> {
+        for (name, listener) in &self.0 {
+            let tls = config.tls(name)?;
+            if tls != listener.renewal.lock().in_force().config {
+                let made = Material::read(tls.clone())
+                    .and_then(|now| listener.make(&now, &hosts(config, name)));
+                made.map_err(|problem| problem.of(&tls))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over what has changed in settings and files. Connections that are there go on.
+    pub fn renew(&self, config: &BrokerConfig) {
+        for (name, listener) in &self.0 {
+            match config.tls(name) {
+                Ok(tls) => listener.renew(name, Material::read(tls), &hosts(config, name)),
+                Err(error) => tracing::warn!(listener = %name, "{error}"),
+            }
+        }
+    }
+
+    /// Compares the files with what was read, as long as the node runs. Symbolic links are followed anew each
+    /// time: Kubernetes renews by swapping one.
+    pub async fn watch(tls: Weak<Self>, config: Weak<LiveConfig>, clock: Clock) {
+        let mut looks = tokio::time::interval(LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while tls.upgrade().is_some_and(|tls| !tls.0.is_empty()) {
+            looks.tick().await;
+            let (tls, config) = (tls.clone(), config.clone());
+            let look = move || {
+                if let (Some(tls), Some(config)) = (tls.upgrade(), config.upgrade()) {
+                    tls.renew(&config.load());
+                    let now = u64::try_from(clock.wall_ms()).unwrap_or(0);
+                    let now = UnixTime::since_unix_epoch(Duration::from_millis(now));
+                    tls.0.iter().for_each(|(name, listener)| listener.say_expiry(name, now));
+                }
+            };
+            if let Err(error) = tokio::task::spawn_blocking(look).await {
+                tracing::error!(%error, "Keys and certificates could not be looked at");
+            }
+        }
+    }
+}
+
+impl ListenerTls {
+    fn new(
+        material: Material,
+        serves: bool,
+        connects: bool,
+        has_others: bool,
+    ) -> Result<Self, Problem> {
+        let is_among_nodes = serves && connects && has_others;
+        if is_among_nodes && let Err(problem) = material.trusts_itself() {
+            tracing::warn!(listener = %material.config.listener, "{problem}");
+        }
+        let server = if serves { Some(Arc::new(ServerTls::new(material.server()?))) } else { None };
+        let client =
+            if connects { Some(Arc::new(ClientTls::new(material.client()?))) } else { None };
+        let renewal = Mutex::new(Renewal::new(material));
+        Ok(Self { server, client, is_among_nodes, renewal, days_said: AtomicI64::new(i64::MAX) })
+    }
+
+    /// What both ends would be with other material.
+    fn make(&self, now: &Material, hosts: &[ServerName<'_>]) -> Result<Ends, Problem> {
+        let shown = now.shown()?;
+        // The one that is in force is no worse for another truststore.
+        if self.server.as_ref().is_none_or(|server| server.0.load().shown[..] != shown[..]) {
+            check_time(&shown, UnixTime::now())?;
+        }
+        let server = match &self.server {
+            Some(server) => {
+                let new = now.server()?;
+                may_replace(&server.0.load().shown, &new.shown, &now.config, hosts)?;
+                Some(new)
+            }
+            None => None,
+        };
+        let client = self.client.as_ref().map(|_| now.client()).transpose()?;
+        if self.is_among_nodes {
+            now.trusts_itself()?;
+        }
+        Ok(Ends { server, client })
+    }
+
+    fn renew(&self, listener: &str, now: Result<Material, Problem>, hosts: &[ServerName<'_>]) {
+        let mut renewal = self.renewal.lock();
+        let now = match now {
+            Ok(now) if renewal.look(&now) => now,
+            Ok(_) => return,
+            Err(problem) => {
+                if renewal.unreadable(&problem) {
+                    say_kept(listener, &problem);
+                }
+                return;
+            }
+        };
+        match self.make(&now, hosts) {
+            Ok(ends) => {
+                self.take(ends);
+                renewal.taken(now);
+                tracing::info!(%listener, "Changed keys and certificates are used from now on");
+            }
+            Err(problem) => {
+                if renewal.refused(now, &problem) {
+                    say_kept(listener, &problem);
+                }
+            }
+        }
+    }
+
+    fn take(&self, ends: Ends) {
+        if let (Some(server), Some(new)) = (&self.server, ends.server) {
+            server.0.store(Arc::new(new));
+        }
+        if let (Some(client), Some(new)) = (&self.client, ends.client) {
+            client.0.store(Arc::new(new));
+        }
+    }
+
+    /// Warns once a day of a certificate that expires soon.
+    fn say_expiry(&self, listener: &str, now: UnixTime) {
+        let Some(server) = &self.server else { return };
+        let Some(expiry) = Expiry::of(&server.0.load().shown) else { return };
+        let Some(warning) = expiry.warning(now) else { return };
+        let days = expiry.days_left(now);
+        if self.days_said.swap(days, Ordering::Relaxed) != days {
+            tracing::warn!(%listener, "{warning}");
+        }
+    }
+}
+
+/// The hosts to which clients and other nodes are sent for a listener of this node.
+fn hosts(config: &BrokerConfig, listener: &str) -> Vec<ServerName<'static>> {
+    let hosts = config.hosts_of(listener).into_iter();
+    hosts.filter_map(|host| super::hosts::server_name(host).ok()).collect()
+}
+
+fn say_kept(listener: &str, problem: &Problem) {
+    tracing::warn!(%listener, "The changed keys and certificates are not used, the old ones stay: {problem}");
+}

@@ -1,0 +1,291 @@
+//! The table of served APIs: versions, listeners, scheduling and required ACLs.
+//!
+//! ApiVersions, the dispatcher, the documentation and the ACL tests are all derived from this table.
+
+pub mod check;
+
+use std::ops::RangeInclusive;
+
+use broker_security::context::{ConnectionInfo, ListenerKind};
+use broker_security::{Operation, ResourceType};
+use protocol_codec::ApiKey;
+
+pub use self::check::{Check, Question, declares};
+
+/// Where the requests of an API run: on the task of their connection, or where blocking is allowed
+/// ([`crate::blocking`]), which costs some microseconds and holds up nobody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runs {
+    /// On the connection's task, unless the request itself is long.
+    Short,
+    /// On the connection's task unless it carries more than a megabyte of records. The handler sees to
+    /// what they unpack to.
+    Records,
+    /// Where blocking is allowed: a few bytes may ask for much, or for something on a disk.
+    Long,
+}
+
+impl Runs {
+    /// Whether a request of so many bytes runs where blocking is allowed.
+    pub fn is_long(self, request_bytes: usize) -> bool {
+        request_bytes
+            > match self {
+                Self::Short => 16 << 10,
+                Self::Records => 1 << 20,
+                Self::Long => 0,
+            }
+    }
+}
+
+/// Who may call an API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Serves {
+    /// Whoever reaches a listener: an operator may ask a controller for these too (KIP-919).
+    Everybody,
+    /// Whoever reaches a listener for clients.
+    Clients,
+    /// The other nodes of the metadata quorum, by its own listener alone. ApiVersions does not name
+    /// these.
+    Quorum,
+}
+
+/// What a request that waits means for the rest of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waits {
+    /// Nothing starts before it is answered.
+    Alone,
+    /// Another one like it may start.
+    Overlapping,
+    /// Nothing starts either, and it may last for as long as its client likes, or by how much he names. When he
+    /// has closed the connection it ends.
+    WhileConnected,
+}
+
+/// One served API.
+#[derive(Debug)]
+pub struct Api {
+    pub key: ApiKey,
+    pub versions: RangeInclusive<i16>,
+    pub serves: Serves,
+    pub runs: Runs,
+    pub waits: Waits,
+    pub check: Check,
+}
+
+/// The row of an API.
+pub fn find(key: ApiKey) -> Option<&'static Api> {
+    let index = APIS.binary_search_by_key(&key, |api| api.key).ok()?;
+    APIS.get(index)
+}
+
+impl Serves {
+    /// Returns whether the listener of `connection` serves such an API.
+    pub fn is_reachable_by(self, connection: &ConnectionInfo) -> bool {
+        match self {
+            Self::Everybody => true,
+            Self::Clients => connection.kind == ListenerKind::Broker,
+            Self::Quorum => connection.kind == ListenerKind::Controller,
+        }
+    }
+}
+
+/// Declares the table. A row: name, versions, handler, whom it serves, where it runs, its [`Cost`] in brackets
+/// unless that is the default, how it waits if not alone, and what the client must be allowed to do. That is one of
+///
+/// - `Read Group`: the wrapper asks, for the cluster or for the group that the request names, and answers
+///   with the error code of the whole response;
+/// - `handler [Write Topic, ...]`: the handler asks these, and nothing else;
+/// - `unchecked "why"`: whoever reaches the listener is answered.
+macro_rules! apis {
+    ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
+        $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
+        /// Every API that is served, by number. ApiVersions is derived from it.
+        pub static APIS: &[Api] = &[$(Api {
+            key: ApiKey::$key,
+            versions: $min..=$max,
+            serves: Serves::$serves,
+            runs: Runs::$runs,
+            waits: apis!(@waits $($waits)?),
+            check: apis!(@check $who $what),
+        },)*];
+    };
+    (@waits) => { Waits::Alone };
+    (@waits overlaps) => { Waits::Overlapping };
+    (@waits while_connected) => { Waits::WhileConnected };
+    (@check unchecked $why:literal) => { Check::Unchecked($why) };
+    (@check handler [$($operation:ident $kind:ident),+]) => {
+        Check::Handler(&[$((Operation::$operation, ResourceType::$kind)),+])
+    };
+    (@check $operation:ident $kind:ident) => {
+        Check::First((Operation::$operation, ResourceType::$kind))
+    };
+}
+
+/// Passes the rows of the table to the macro `$generate`.
+macro_rules! api_table {
+    ($generate:ident) => { $generate! {
+    Produce                      3..=13  produce                      Clients   Records [PRODUCE] overlaps
+        => handler [Write Topic, Write TransactionalId];
+    Fetch                        4..=18  fetch                        Clients   Short while_connected
+        => handler [Read Topic, ClusterAction Cluster];
+    ListOffsets                  1..=11  list_offsets                 Clients   Long
+        => handler [Describe Topic];
+    Metadata                     0..=13  metadata                     Clients   Long [PARTITIONS] while_connected
+        => handler [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
+    OffsetCommit                 2..=10  offset_commit                Clients   Short
+        => handler [Read Group, Read Topic];
+    OffsetFetch                  1..=10  offset_fetch                 Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic];
+    FindCoordinator              0..=6   find_coordinator             Clients   Short
+        => handler [Describe Group, Describe TransactionalId, ClusterAction Cluster];
+    JoinGroup                    0..=9   join_group                   Clients   Short [REBALANCE] while_connected
+        => handler [Read Group];
+    Heartbeat                    0..=4   heartbeat                    Clients   Short => Read Group;
+    LeaveGroup                   0..=5   leave_group                  Clients   Short => Read Group;
+    SyncGroup                    0..=5   sync_group                   Clients   Short [REBALANCE] while_connected
+        => Read Group;
+    DescribeGroups               0..=6   describe_groups              Clients   Long [LISTING]
+        => handler [Describe Group];
+    ListGroups                   0..=5   list_groups                  Clients   Long [LISTING]
+        => handler [Describe Cluster, Describe Group];
+    SaslHandshake                0..=1   sasl_handshake               Everybody Short [SASL]
+        => unchecked "it is how a client comes to have a name";
+    ApiVersions                  0..=5   api_versions                 Everybody Short [SASL]
+        => unchecked "says what can be asked";
+    CreateTopics                 2..=7   create_topics                Everybody Short [CONFIGS]
+        => handler [Create Cluster, Create Topic, DescribeConfigs Topic];
+    DeleteTopics                 1..=6   delete_topics                Everybody Short
+        => handler [Delete Cluster, Describe Topic, Delete Topic];
+    DeleteRecords                0..=2   delete_records               Clients   Long
+        => handler [Delete Topic];
+    InitProducerId               0..=5   init_producer_id             Clients   Short
+        => handler [Write TransactionalId, IdempotentWrite Cluster, Write Topic];
+    OffsetForLeaderEpoch         2..=4   offset_for_leader_epoch      Clients   Short
+        => handler [ClusterAction Cluster, Describe Topic];
+    AddPartitionsToTxn           0..=5   add_partitions_to_txn        Clients   Short overlaps
+        => handler [ClusterAction Cluster, Write TransactionalId, Write Topic];
+    AddOffsetsToTxn              0..=4   add_offsets_to_txn           Clients   Short
+        => handler [Write TransactionalId, Read Group];
+    EndTxn                       0..=5   end_txn                      Clients   Short
+        => handler [Write TransactionalId];
+    WriteTxnMarkers              1..=2   write_txn_markers            Clients   Short overlaps
+        => handler [Alter Cluster, ClusterAction Cluster];
+    TxnOffsetCommit              0..=6   txn_offset_commit            Clients   Short
+        => handler [Write TransactionalId, Read Group, Read Topic];
+    DescribeAcls                 1..=3   describe_acls                Everybody Long [LISTING]
+        => Describe Cluster;
+    CreateAcls                   1..=3   create_acls                  Everybody Short
+        => handler [Alter Cluster];
+    DeleteAcls                   1..=3   delete_acls                  Everybody Long [LISTING]
+        => handler [Alter Cluster];
+    DescribeConfigs              1..=4   describe_configs             Everybody Long [CONFIGS]
+        => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
+    AlterConfigs                 0..=2   alter_configs                Everybody Short [ALTER_CONFIGS]
+        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
+                    Write Topic, Create Cluster, Create Topic];
+    DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long [PARTITIONS]
+        => Describe Cluster;
+    SaslAuthenticate             0..=2   sasl_authenticate            Everybody Short [SASL]
+        => unchecked "it is how a client comes to have a name";
+    CreatePartitions             0..=3   create_partitions            Everybody Short
+        => handler [Alter Topic];
+    CreateDelegationToken        1..=3   create_delegation_token      Everybody Short
+        => handler [CreateTokens User];
+    RenewDelegationToken         1..=2   renew_delegation_token       Everybody Long
+        => unchecked "whoever has the token's secret, and is its owner or renewer";
+    ExpireDelegationToken        1..=2   expire_delegation_token      Everybody Long
+        => handler [Alter Cluster];
+    DescribeDelegationToken      1..=3   describe_delegation_token    Clients   Long [LISTING]
+        => handler [Describe DelegationToken, DescribeTokens User];
+    DeleteGroups                 0..=3   delete_groups                Clients   Short
+        => handler [Delete Group];
+    ElectLeaders                 0..=2   elect_leaders                Everybody Short [PARTITIONS]
+        => handler [Alter Cluster];
+    IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short [ALTER_CONFIGS]
+        => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
+                    Write Topic, Create Cluster, Create Topic];
+    AlterPartitionReassignments  0..=1   alter_partition_reassignments Everybody Short
+        => handler [Alter Cluster];
+    ListPartitionReassignments   0..=0   list_partition_reassignments Everybody Long [PARTITIONS]
+        => Describe Cluster;
+    OffsetDelete                 0..=0   offset_delete                Clients   Short
+        => handler [Delete Group, Read Topic];
+    DescribeClientQuotas         0..=1   describe_client_quotas       Clients   Long [LISTING]
+        => handler [DescribeConfigs Cluster];
+    AlterClientQuotas            0..=1   alter_client_quotas          Everybody Short
+        => handler [AlterConfigs Cluster];
+    DescribeUserScramCredentials 0..=0   describe_user_scram_credentials Clients Short [LISTING]
+        => handler [Describe Cluster];
+    AlterUserScramCredentials    0..=0   alter_user_scram_credentials Everybody Short
+        => handler [Alter Cluster];
+    DescribeQuorum               0..=2   describe_quorum              Everybody Short
+        => Describe Cluster;
+    UpdateFeatures               0..=2   update_features              Everybody Short
+        => Alter Cluster;
+    DescribeCluster              0..=2   describe_cluster             Everybody Short
+        => handler [Describe Cluster];
+    DescribeProducers            0..=0   describe_producers           Clients   Long [LISTING]
+        => handler [Read Topic];
+    UnregisterBroker             0..=0   unregister_broker            Everybody Short
+        => Alter Cluster;
+    DescribeTransactions         0..=0   describe_transactions        Clients   Long [LISTING]
+        => handler [Describe TransactionalId, Describe Topic];
+    ListTransactions             0..=2   list_transactions            Clients   Long [LISTING]
+        => handler [Describe TransactionalId];
+    ConsumerGroupHeartbeat       0..=1   consumer_group_heartbeat     Clients   Short
+        => handler [Read Group, Describe Topic];
+    ConsumerGroupDescribe        0..=1   consumer_group_describe      Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic];
+    GetTelemetrySubscriptions    0..=0   get_telemetry_subscriptions  Clients   Short
+        => unchecked "says which metrics the client itself shall push";
+    PushTelemetry                0..=0   push_telemetry               Clients   Long
+        => unchecked "takes what an operator has asked this client for, and within limits";
+    ListConfigResources          0..=1   list_config_resources        Clients   Long [LISTING]
+        => DescribeConfigs Cluster;
+    DescribeTopicPartitions      0..=0   describe_topic_partitions    Clients   Long [PARTITIONS]
+        => handler [Describe Topic];
+    ShareGroupHeartbeat          1..=1   share_group_heartbeat        Clients   Short
+        => handler [Read Group, Describe Topic];
+    ShareGroupDescribe           1..=1   share_group_describe         Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic];
+    ShareFetch                   1..=2   share_fetch                  Clients   Short while_connected
+        => handler [Read Group, Read Topic];
+    ShareAcknowledge             1..=2   share_acknowledge            Clients   Short while_connected
+        => handler [Read Group, Read Topic];
+    AddRaftVoter                 0..=1   add_raft_voter               Everybody Short
+        => Alter Cluster;
+    RemoveRaftVoter              0..=0   remove_raft_voter            Everybody Short
+        => Alter Cluster;
+    InitializeShareGroupState    0..=0   initialize_share_group_state Clients   Short overlaps
+        => handler [ClusterAction Cluster];
+    ReadShareGroupState          0..=0   read_share_group_state       Clients   Short overlaps
+        => handler [ClusterAction Cluster];
+    WriteShareGroupState         0..=1   write_share_group_state      Clients   Short overlaps
+        => handler [ClusterAction Cluster];
+    DeleteShareGroupState        0..=0   delete_share_group_state     Clients   Short overlaps
+        => handler [ClusterAction Cluster];
+    ReadShareGroupStateSummary   0..=1   read_share_group_state_summary Clients Short overlaps
+        => handler [ClusterAction Cluster];
+    StreamsGroupHeartbeat        0..=1   streams_group_heartbeat      Clients   Short
+        => handler [Read Group, Describe Topic, Create Cluster, Create Topic, DescribeConfigs Topic];
+    StreamsGroupDescribe         0..=1   streams_group_describe       Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic];
+    DescribeShareGroupOffsets    0..=1   describe_share_group_offsets Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic];
+    AlterShareGroupOffsets       0..=0   alter_share_group_offsets    Clients   Short
+        => handler [Read Group, Read Topic];
+    DeleteShareGroupOffsets      0..=0   delete_share_group_offsets   Clients   Short
+        => handler [Delete Group, Read Topic];
+    QuorumMessages               0..=0   quorum_messages              Quorum    Short
+        => ClusterAction Cluster;
+    QuorumHello                  0..=0   quorum_hello                 Quorum    Short
+        => ClusterAction Cluster;
+    QuorumCommand                0..=0   quorum_command               Quorum    Short overlaps
+        => ClusterAction Cluster;
+    QuorumFetch                  0..=0   quorum_fetch                 Quorum    Short
+        => ClusterAction Cluster;
+    } };
+}
+pub(crate) use api_table;
+
+api_table!(apis);

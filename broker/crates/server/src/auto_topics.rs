@@ -1,0 +1,209 @@
+//! Topics that are created because somebody asked for them: by Metadata, or as an internal topic.
+//!
+//! As in Kafka the asking request does not wait: it is told that the topic does not exist (yet),
+//! and finds it when it asks again.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::internal_topics::SHARE_STATE_TOPIC;
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use broker_config::{BrokerConfig, LiveConfig};
+use controller::ControllerHandle;
+use controller::command::MutatingClient;
+use controller::command::{Command, CreateTopics, NewTopic, Outcome};
+use controller::fair_share::FairShare;
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+
+/// The limit for the topics that are being created. One user's share is about 10,000 topics. A topic that does not fit
+/// is skipped, and its client requests it again.
+const IN_FLIGHT_BYTES_MAX: usize = 13_500 * TOPIC_BYTES;
+
+/// The memory of one pending topic, with the longest legal name.
+const TOPIC_BYTES: usize = 512;
+
+/// Creates topics in the background.
+#[derive(Clone, Debug)]
+pub struct AutoTopics {
+    controller: ControllerHandle,
+    config: Arc<LiveConfig>,
+    in_flight: Arc<Mutex<InFlight>>,
+}
+
+/// The topics that are being created.
+#[derive(Debug)]
+struct InFlight {
+    names: HashSet<Arc<str>>,
+    by_user: FairShare<Arc<str>>,
+}
+
+impl InFlight {
+    fn new() -> Self {
+        Self { names: HashSet::new(), by_user: FairShare::new(IN_FLIGHT_BYTES_MAX) }
+    }
+
+    /// Adds a topic and returns its name, unless it is pending already or exceeds the user's share. Internal topics have
+    /// no user and always fit.
+    fn add(&mut self, name: &str, user: Option<&Arc<str>>) -> Option<Arc<str>> {
+        if self.names.contains(name) {
+            return None;
+        }
+        if let Some(user) = user {
+            self.by_user.try_charge(user, TOPIC_BYTES).ok()?;
+        }
+        let name: Arc<str> = name.into();
+        self.names.insert(name.clone());
+        Some(name)
+    }
+}
+
+impl AutoTopics {
+    pub fn new(controller: ControllerHandle, config: Arc<LiveConfig>) -> Self {
+        Self { controller, config, in_flight: Arc::new(Mutex::new(InFlight::new())) }
+    }
+
+    /// Starts the creation of those topics that are not under way. Their names are legal. They count
+    /// against the quota of `client`, if there is one.
+    pub fn create<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+        client: Option<MutatingClient>,
+    ) {
+        let config = self.config.load();
+        let brokers = self.controller.image().brokers.unfenced().count();
+        let user = client.as_ref().map(|client| client.user.clone());
+        let topics: Vec<NewTopic> = {
+            let mut in_flight = self.in_flight.lock();
+            let added = names.into_iter().filter_map(|name| in_flight.add(name, user.as_ref()));
+            added.map(|name| new_topic(name, &config, brokers)).collect()
+        };
+        if topics.is_empty() {
+            return;
+        }
+        let command = CreateTopics {
+            topics,
+            validate_only: false,
+            default_num_partitions: config.topics.num_partitions,
+            default_replication_factor: config.topics.default_replication_factor,
+        };
+        let names = command.topics.iter().map(|topic| topic.name.clone()).collect();
+        let under_way = UnderWay { names, user, in_flight: self.in_flight.clone() };
+        let command = Command::CreateTopics(command);
+        let command = match client {
+            Some(client) => client.charge(command, &self.controller.image().client_quotas),
+            None => command,
+        };
+        tokio::spawn(submit(self.controller.clone(), command, under_way));
+    }
+}
+
+/// The topics of one creation. However it ends, by a panic too, they may be asked for again.
+struct UnderWay {
+    names: Vec<Arc<str>>,
+    user: Option<Arc<str>>,
+    in_flight: Arc<Mutex<InFlight>>,
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        let mut in_flight = self.in_flight.lock();
+        for name in &self.names {
+            in_flight.names.remove(name);
+        }
+        if let Some(user) = &self.user {
+            in_flight.by_user.release(user, self.names.len() * TOPIC_BYTES);
+        }
+    }
+}
+
+async fn submit(controller: ControllerHandle, command: Command, under_way: UnderWay) {
+    let outcome = match controller.submit(command).await {
+        Ok(Outcome::Throttled { outcome, .. }) => Ok(*outcome),
+        other => other,
+    };
+    match outcome {
+        Ok(Outcome::CreateTopics(results)) => {
+            for topic in results {
+                match topic.result {
+                    Ok(created) => tracing::info!(
+                        topic = %topic.name, partitions = created.num_partitions,
+                        "Topic created automatically"
+                    ),
+                    Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
+                    // Its client asks again.
+                    Err(error) if error.code == ErrorCode::ThrottlingQuotaExceeded => {
+                        tracing::debug!(topic = %topic.name, "Topic is not created yet: {error}");
+                    }
+                    Err(error) => tracing::warn!(
+                        topic = %topic.name, "Topic cannot be created automatically: {error}"
+                    ),
+                }
+            }
+        }
+        Ok(_) => {}
+        Err(error) => tracing::warn!(
+            names = ?under_way.names, "Topics cannot be created automatically: {error}"
+        ),
+    }
+}
+
+/// An internal topic does not wait for brokers that are not there yet: it grows when they join.
+fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
+    let (offsets, transactions, share) = (&config.offsets, &config.transactions, &config.share);
+    let mut configs = vec![("cleanup.policy", "compact".to_owned())];
+    let (num_partitions, replication_factor) = match &*name {
+        OFFSETS_TOPIC => {
+            configs.push(("compression.type", "producer".to_owned()));
+            configs.push(("segment.bytes", offsets.offsets_topic_segment_bytes.to_string()));
+            (offsets.offsets_topic_num_partitions, offsets.offsets_topic_replication_factor)
+        }
+        TRANSACTION_STATE_TOPIC => {
+            configs.push(("compression.type", "uncompressed".to_owned()));
+            configs.push(("min.insync.replicas", transactions.state_log_min_isr.to_string()));
+            configs.push(("segment.bytes", transactions.state_log_segment_bytes.to_string()));
+            configs.push(("unclean.leader.election.enable", "false".to_owned()));
+            (transactions.state_log_num_partitions, transactions.state_log_replication_factor)
+        }
+        SHARE_STATE_TOPIC => {
+            configs.push(("compression.type", "producer".to_owned()));
+            configs.push(("min.insync.replicas", share.state_topic_min_isr.to_string()));
+            configs.push(("segment.bytes", share.state_topic_segment_bytes.to_string()));
+            configs.push(("unclean.leader.election.enable", "false".to_owned()));
+            (share.state_topic_num_partitions, share.state_topic_replication_factor)
+        }
+        _ => {
+            let (num_partitions, replication_factor) = (-1, -1);
+            return NewTopic { name, num_partitions, replication_factor, ..NewTopic::default() };
+        }
+    };
+    let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
+    let configs = configs.into_iter().map(|(name, value)| (name.into(), Some(value.into())));
+    NewTopic {
+        name,
+        num_partitions,
+        replication_factor: replication_factor.min(brokers),
+        configs: configs.collect(),
+        ..NewTopic::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_cannot_block_the_creation_of_other_topics() {
+        let in_flight = Arc::new(Mutex::new(InFlight::new()));
+        let [alice, bob] = ["alice", "bob"].map(|user| Some(Arc::<str>::from(user)));
+        let add = |name: &str, user: &Option<Arc<str>>| in_flight.lock().add(name, user.as_ref());
+        let names: Vec<_> = (0..20_000).filter_map(|n| add(&n.to_string(), &alice)).collect();
+        assert_eq!(names.len(), 10_125);
+        assert!(add("0", &bob).is_none(), "the topic is pending already");
+        assert!(add("other", &bob).is_some());
+        assert!(add(OFFSETS_TOPIC, &None).is_some());
+        drop(UnderWay { names, user: alice, in_flight: in_flight.clone() });
+        assert_eq!(in_flight.lock().by_user.total(), TOPIC_BYTES);
+    }
+}

@@ -1,0 +1,384 @@
+//! The broker's context: what every handler is given.
+
+use std::sync::Arc;
+
+use arc_swap::Guard;
+use broker_client::{Security, ToPeers};
+use broker_common::address::Address;
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_common::logging::LogLevels;
+use broker_config::{BrokerConfig, LiveConfig};
+use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::transaction::TransactionCoordinator;
+use broker_security::authenticator::Authenticator;
+use broker_security::context::RequestContext;
+use broker_security::tls::NodeTls;
+use broker_security::{
+    AllowAll, Authorizer, Decision, Operation, Purpose, Resource, ResourceType, StandardAuthorizer,
+};
+use controller::{ControllerHandle, MetadataImage};
+use protocol_codec::StrBytes;
+use storage::LogManager;
+
+use crate::api::check::declares;
+use crate::auto_topics::AutoTopics;
+use crate::connectivity::Connectivity;
+use crate::metrics::Metrics;
+use crate::net::NetContext;
+use crate::node::Links;
+use crate::node::NodeContext;
+use crate::producer_ids::ProducerIds;
+use crate::quorum::Identity;
+use crate::quota::{Quota, Quotas};
+use crate::replication::ReplicaManager;
+use crate::replication::fetch_session::FetchSessionCache;
+use crate::share::Shares;
+use crate::share::context::ShareContext;
+use crate::telemetry::Telemetry;
+use crate::transaction::context::TransactionContext;
+use crate::transaction::holding::HeldBack;
+
+/// One running broker. Handlers borrow it; it lives as long as the process serves.
+#[derive(Debug)]
+pub struct Broker {
+    parts: Parts,
+    fetch_sessions: FetchSessionCache,
+    node: Arc<NodeContext>,
+    share_context: Arc<ShareContext>,
+    transaction_context: Arc<TransactionContext>,
+    telemetry: Telemetry,
+}
+
+/// What a broker is put together from, see [`crate::run`].
+#[derive(Debug)]
+pub struct Parts {
+    pub node_id: i32,
+    pub epoch: BrokerEpoch,
+    pub identity: Arc<Identity>,
+    pub net: Arc<NetContext>,
+    pub clock: Clock,
+    pub config: Arc<LiveConfig>,
+    pub controller: ControllerHandle,
+    pub connectivity: Arc<Connectivity>,
+    pub replicas: Arc<ReplicaManager>,
+    pub groups: GroupCoordinator,
+    pub transactions: TransactionCoordinator,
+    pub shares: Arc<Shares>,
+    pub auto_topics: Arc<AutoTopics>,
+    pub producer_ids: ProducerIds,
+    pub log_levels: LogLevels,
+    pub authenticator: Arc<Authenticator>,
+    pub metrics: Arc<Metrics>,
+    /// Keys and certificates of the listeners.
+    pub tls: Arc<NodeTls>,
+    pub to_peers: ToPeers,
+    pub quotas: Arc<Quotas>,
+    pub guards: Guards,
+}
+
+/// Who is asked about every request.
+#[derive(Clone, Debug)]
+pub struct Guards {
+    pub authorizer: Arc<dyn Authorizer>,
+    /// Instead of the quotas that operators set: tests note by it what is recorded.
+    pub quota: Option<Arc<dyn Quota>>,
+}
+
+impl Guards {
+    /// Those that the configuration asks for.
+    pub fn of(config: &BrokerConfig) -> Self {
+        let mut guards = Self::default();
+        if let Some(exceptions) = &config.authorizer {
+            guards.authorizer = Arc::new(StandardAuthorizer::new(exceptions.clone()));
+        }
+        guards
+    }
+}
+
+impl Default for Guards {
+    fn default() -> Self {
+        Self { authorizer: Arc::new(AllowAll), quota: None }
+    }
+}
+
+/// Where clients reach a broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddress {
+    pub host: StrBytes,
+    pub port: i32,
+    pub rack: Option<StrBytes>,
+}
+
+impl Broker {
+    pub fn new(parts: Parts) -> Self {
+        let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
+        let node = Arc::new(NodeContext {
+            node_id: parts.node_id,
+            epoch: parts.epoch.clone(),
+            clock: parts.clock,
+            config: parts.config.clone(),
+            controller: parts.controller.clone(),
+            connectivity: parts.connectivity.clone(),
+            net: parts.net.clone(),
+            to_brokers: parts.to_peers.brokers.clone(),
+            links: Links::default(),
+        });
+        let share_context = Arc::new(ShareContext {
+            node: node.clone(),
+            replicas: parts.replicas.clone(),
+            shares: parts.shares.clone(),
+            groups: parts.groups.clone(),
+            auto_topics: parts.auto_topics.clone(),
+        });
+        let transaction_context = Arc::new(TransactionContext {
+            node: node.clone(),
+            replicas: parts.replicas.clone(),
+            transactions: parts.transactions.clone(),
+            groups: parts.groups.clone(),
+            metrics: parts.metrics.clone(),
+            held_back: HeldBack::default(),
+        });
+        let telemetry = Telemetry::default();
+        Self { parts, fetch_sessions, node, share_context, transaction_context, telemetry }
+    }
+
+    /// Returns the components that read the metadata and reach other brokers.
+    pub fn node(&self) -> &Arc<NodeContext> {
+        &self.node
+    }
+
+    /// Returns the components that share partitions use.
+    pub fn share_context(&self) -> &Arc<ShareContext> {
+        &self.share_context
+    }
+
+    /// Returns the components that write markers and verify transactions.
+    pub fn transaction_context(&self) -> &Arc<TransactionContext> {
+        &self.transaction_context
+    }
+
+    pub fn node_id(&self) -> i32 {
+        self.parts.node_id
+    }
+
+    /// Who this node is to the others of the quorum.
+    pub fn identity(&self) -> &Arc<Identity> {
+        &self.parts.identity
+    }
+
+    /// The epoch of this broker's registration.
+    pub fn epoch(&self) -> i64 {
+        self.parts.epoch.get()
+    }
+
+    pub fn net(&self) -> &NetContext {
+        &self.parts.net
+    }
+
+    pub fn clock(&self) -> Clock {
+        self.parts.clock
+    }
+
+    /// The configuration in force. Keep it for one request at most.
+    pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
+        self.parts.config.load()
+    }
+
+    pub fn live_config(&self) -> &Arc<LiveConfig> {
+        &self.parts.config
+    }
+
+    pub fn controller(&self) -> &ControllerHandle {
+        &self.parts.controller
+    }
+
+    /// What is known of the cluster now. Hold on to one image for the whole of a request.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.parts.controller.image()
+    }
+
+    /// The image for who asks where to turn to: if a leader may have died a moment ago, it waits until
+    /// that is decided.
+    pub async fn settled_image(&self) -> Arc<MetadataImage> {
+        self.replicas().fetchers().doubts().settled(self.controller()).await
+    }
+
+    /// The groups that wait for a transaction.
+    pub fn held_back(&self) -> &HeldBack {
+        &self.transaction_context.held_back
+    }
+
+    /// Returns the state of this broker's connections to the rest of the cluster.
+    pub fn connectivity(&self) -> &Arc<Connectivity> {
+        &self.parts.connectivity
+    }
+
+    pub fn replicas(&self) -> &Arc<ReplicaManager> {
+        &self.parts.replicas
+    }
+
+    pub fn log_manager(&self) -> &LogManager {
+        self.parts.replicas.logs()
+    }
+
+    pub fn groups(&self) -> &GroupCoordinator {
+        &self.parts.groups
+    }
+
+    pub fn transactions(&self) -> &TransactionCoordinator {
+        &self.parts.transactions
+    }
+
+    pub fn shares(&self) -> &Arc<Shares> {
+        &self.parts.shares
+    }
+
+    /// What the listener wants that brokers use among themselves.
+    pub fn to_brokers(&self) -> &Security {
+        &self.parts.to_peers.brokers
+    }
+
+    pub fn auto_topics(&self) -> &AutoTopics {
+        &self.parts.auto_topics
+    }
+
+    pub fn producer_ids(&self) -> &ProducerIds {
+        &self.parts.producer_ids
+    }
+
+    pub fn log_levels(&self) -> &LogLevels {
+        &self.parts.log_levels
+    }
+
+    pub fn tls(&self) -> &Arc<NodeTls> {
+        &self.parts.tls
+    }
+
+    pub fn authenticator(&self) -> &Arc<Authenticator> {
+        &self.parts.authenticator
+    }
+
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.parts.metrics
+    }
+
+    /// What clients say of themselves.
+    pub fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
+    }
+
+    /// Who is told of every request, and slows clients down.
+    pub fn client_quotas(&self) -> &dyn Quota {
+        self.parts.guards.quota.as_deref().unwrap_or(&self.parts.quotas.clients)
+    }
+
+    /// All that is measured, for who configures it or shows it.
+    pub fn quotas(&self) -> &Quotas {
+        &self.parts.quotas
+    }
+
+    pub fn authorizer(&self) -> &Arc<dyn Authorizer> {
+        &self.parts.guards.authorizer
+    }
+
+    /// Whether who sends this request may do this.
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.decide(context, operation, resource, Purpose::Act)
+    }
+
+    /// Whether the answer to this request may name this: what may not be seen is left out, and nobody
+    /// is told.
+    pub fn shows(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.decide(context, operation, resource, Purpose::Filter)
+    }
+
+    /// Whether who sends this request may do this to any one resource of a kind.
+    pub fn allows_any(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        kind: ResourceType,
+    ) -> bool {
+        debug_assert!(declares(context.api_key, (operation, kind)), "{operation:?} any {kind:?}");
+        let authorizer = &self.parts.guards.authorizer;
+        authorizer.authorize_any(context, operation, kind) == Decision::Allowed
+    }
+
+    /// Whether who sends this request might do this too: for answers that say what he may.
+    pub fn would_allow(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let authorizer = &self.parts.guards.authorizer;
+        authorizer.authorize(context, operation, resource, Purpose::Filter) == Decision::Allowed
+    }
+
+    fn decide(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+        purpose: Purpose,
+    ) -> bool {
+        let question = (operation, resource.kind());
+        debug_assert!(declares(context.api_key, question), "{} asks {question:?}", context.api_key);
+        let authorizer = &self.parts.guards.authorizer;
+        authorizer.authorize(context, operation, resource, purpose) == Decision::Allowed
+    }
+
+    pub fn fetch_sessions(&self) -> &FetchSessionCache {
+        &self.fetch_sessions
+    }
+
+    /// Who is named to clients that look for the controller. They can speak to brokers only, and each
+    /// passes on what the active controller has to decide. -1 where this node knows of none: it is not ready.
+    pub fn controller_id(&self, image: &MetadataImage) -> i32 {
+        let Some(leader) = self.controller().leader() else { return -1 };
+        let serves = |id: &i32| image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
+        let active = Some(leader).filter(serves);
+        let own = || Some(self.node_id()).filter(serves);
+        let any = || image.brokers.unfenced().next().map(|broker| broker.id);
+        active.or_else(own).or_else(any).unwrap_or(-1)
+    }
+
+    /// Where a controller listens. One that is alone has told nobody.
+    pub fn controller_address(&self, image: &MetadataImage, node_id: i32) -> Option<Address> {
+        let registered = image.controllers.get(node_id).and_then(|one| one.endpoint.as_ref());
+        if let Some(at) = registered {
+            return Some(Address { host: at.host.clone(), port: at.port });
+        }
+        let config = self.config();
+        let own = config.listeners.advertised_controller.as_ref();
+        let own = own.filter(|_| node_id == self.node_id())?;
+        Some(Address::new(&*own.host, own.port))
+    }
+
+    /// The address of a broker, for a client that came by the listener of this name.
+    pub fn endpoint(&self, broker_id: i32, listener: &str) -> Option<NodeAddress> {
+        endpoint(&self.image(), broker_id, listener)
+    }
+}
+
+/// The address of a broker on a listener, if it is registered, not fenced, and has that listener.
+pub fn endpoint(image: &MetadataImage, broker_id: i32, listener: &str) -> Option<NodeAddress> {
+    let broker = image.brokers.get(broker_id).filter(|broker| !broker.fenced)?;
+    let endpoint = broker.endpoint(listener)?;
+    Some(NodeAddress {
+        host: StrBytes::from(&*endpoint.host),
+        port: i32::from(endpoint.port),
+        rack: broker.rack.as_deref().map(StrBytes::from),
+    })
+}

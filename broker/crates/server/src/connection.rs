@@ -1,0 +1,586 @@
+//! One connection: requests in, answers out, in order.
+//!
+//! Requests start in the order in which they came, and their handlers are polled here, on the
+//! connection's own task. Only a Produce that waits (for a sync or for replicas) overlaps what
+//! follows, and only another Produce: any other request starts after all earlier ones have
+//! finished, so that a client reads its own writes. A client that does not read its answers is
+//! not read from either, nor one that is throttled, until its time is over (KIP-219).
+
+pub mod acceptor;
+pub mod pending;
+
+use std::future::poll_fn;
+use std::io;
+use std::net::Shutdown;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use broker_common::logging::repeats;
+use broker_common::logging::repeats::Client;
+use broker_common::principal::Principal;
+use broker_common::watchdog;
+use broker_common::watchdog::Registration;
+use broker_security::context::ConnectionInfo;
+use broker_transport::foreign;
+use broker_transport::foreign::Foreign;
+use broker_transport::input::{FrameError, Input};
+use broker_transport::output::{Output, Written};
+use broker_transport::pace;
+use broker_transport::pace::Late;
+use broker_transport::strangers::Patience;
+use broker_transport::stream::Transport;
+use bytes::Bytes;
+use tokio::time::{Instant, Sleep};
+use tracing::field::display;
+
+use self::pending::Pending;
+use crate::broker::Broker;
+use crate::dispatch;
+use crate::net::NetContext;
+use crate::net::open_connections::ConnectionPermit;
+use crate::response::Fault;
+
+/// When this much waits to be written, no further request is started.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// A connection that has sent many requests at once starts so many before others have their turn.
+const REQUESTS_A_TURN: usize = 64;
+
+/// The time between an isolated broker's last response and the end of the connection. If librdkafka loses its last
+/// connection while it still processes a Metadata response, it cancels its rebootstrap and never starts another.
+const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
+
+/// When answers of others need the memory, a client may leave its own unread for this time. One that has closed
+/// its sending side is given an answer that takes no longer.
+const STALLED_TIME: Duration = Duration::from_secs(30);
+
+/// How long a connection that holds processing memory may take to read its responses while other requests wait for it.
+const CHARGED_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// So long it is given an answer that waits for others to do something: the usual wait of a Fetch is shorter, and who
+/// has gone altogether leaves no socket behind.
+const LINGER_TIME: Duration = Duration::from_secs(2);
+
+/// Requests up to this size that may wait for long are copied, so that the buffer they came in is
+/// free meanwhile: a consumer waits most of its time.
+const COPIED_FRAME_BYTES_MAX: usize = 4 << 10;
+
+/// Why a connection ends.
+#[derive(Debug, thiserror::Error)]
+pub enum End {
+    #[error("the client closed it")]
+    ByClient,
+    #[error("the broker is shutting down")]
+    Shutdown,
+    #[error("idle for too long (connections.max.idle.ms)")]
+    Idle,
+    #[error("the client has not authenticated in time")]
+    Stranger,
+    #[error("a hung disk blocked it")]
+    HungDisk,
+    #[error(transparent)]
+    Late(#[from] Late),
+    #[error("the client does not read its answers")]
+    SlowReader,
+    #[error(
+        "the client reads its responses too slowly while other requests wait for memory (queued.max.request.bytes)"
+    )]
+    BlocksOthers,
+    #[error(
+        "no memory for a response of {bytes} bytes, because too many responses are unread (queued.max.request.bytes)"
+    )]
+    NoMemory { bytes: usize },
+    #[error("{}", .0.advice())]
+    Foreign(Foreign),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Request(#[from] Fault),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Serves one connection until it ends. `patience` is what is left for a client who has yet to say who he is.
+pub async fn serve(
+    transport: Transport,
+    broker: &Broker,
+    info: Arc<ConnectionInfo>,
+    permit: &ConnectionPermit,
+    patience: Patience,
+) {
+    let net = broker.net();
+    let settings = net.settings();
+    let (idle, is_stranger) = (settings.idle_max, info.is_stranger());
+    if !is_stranger {
+        permit.known();
+    }
+    let (budget, frame_bytes_max) = if is_stranger {
+        (&net.strangers, settings.stranger_bytes_max)
+    } else {
+        (&net.budget, settings.frame_bytes_max)
+    };
+    let mut connection = Connection {
+        watched: watch(&transport),
+        transport,
+        net,
+        broker,
+        info: &info,
+        permit,
+        input: Input::new(net.pool.clone(), budget.share_of(&info), frame_bytes_max),
+        output: Output::default(),
+        pending: Pending::new(&net.waiting, &info, broker),
+        is_blocked: false,
+        client_has_closed: false,
+        stranger: is_stranger.then_some(patience),
+        is_first_frame: true,
+        turn: REQUESTS_A_TURN,
+        muted_until: None,
+        idle,
+        last_activity: Instant::now(),
+        timer: Box::pin(tokio::time::sleep(idle)),
+    };
+    let task = connection.watched.task();
+    let end = task.run(pin!(connection.run())).await.unwrap_or(End::HungDisk);
+    connection.report(&end);
+    if let End::Foreign(Foreign::Http) = end {
+        connection.output.push(Bytes::from_static(foreign::HTTP_ANSWER));
+        let _ = connection.output.try_write(&mut connection.transport);
+    }
+    if matches!(end, End::Request(Fault::Refused(_))) && broker.connectivity().is_isolated() {
+        tokio::time::sleep(REDIRECT_CLOSE_DELAY).await;
+    }
+    connection.transport.say_goodbye();
+}
+
+/// Has the watchdog shut the socket down if the connection's task gets stuck, so that the client retries without
+/// waiting for its request timeout. The caller must drop the result before `transport`.
+fn watch(transport: &Transport) -> Registration {
+    let descriptor = transport.socket().as_raw_fd();
+    Registration::new(move || {
+        #[expect(unsafe_code, reason = "a duplicate would double the descriptors per connection")]
+        // SAFETY: This callback cannot run after the registration is dropped, and the socket is open until then.
+        let socket = unsafe { BorrowedFd::borrow_raw(descriptor) };
+        if let Err(error) = socket2::SockRef::from(&socket).shutdown(Shutdown::Both) {
+            tracing::debug!(%error, "Cannot shut down a connection that a hung disk blocks");
+        }
+    })
+}
+
+struct Connection<'a> {
+    /// Declared before `transport`, so that it is dropped first; see [`watch`].
+    watched: Registration,
+    transport: Transport,
+    net: &'a NetContext,
+    broker: &'a Broker,
+    info: &'a Arc<ConnectionInfo>,
+    permit: &'a ConnectionPermit,
+    input: Input,
+    output: Output,
+    pending: Pending<'a>,
+    /// A request has arrived that may not start yet.
+    is_blocked: bool,
+    client_has_closed: bool,
+    /// The client has yet to say who he is.
+    stranger: Option<Patience>,
+    is_first_frame: bool,
+    /// Requests that may start before others have their turn.
+    turn: usize,
+    /// Nothing is read or started before.
+    muted_until: Option<Instant>,
+    idle: Duration,
+    last_activity: Instant,
+    /// Fires at the latest when the connection has to be judged; see [`Connection::deadline`].
+    timer: Pin<Box<Sleep>>,
+}
+
+/// What a waiting connection was woken for.
+enum Event {
+    /// The first answer that has to leave is there, or a request that had to wait may start.
+    Answer,
+    Readable,
+    Timer,
+    /// The client has closed the connection while nothing was read from it.
+    Closed,
+}
+
+impl Connection<'_> {
+    async fn run(&mut self) -> End {
+        loop {
+            let more = match poll_fn(|cx| Poll::Ready(self.start_requests(cx))).await {
+                Ok(more) => more,
+                Err(end) => return self.end_after_flush(end).await,
+            };
+            if let Err(end) = self.flush().await {
+                return end;
+            }
+            if more {
+                if self.turn == 0 {
+                    self.turn = REQUESTS_A_TURN;
+                    tokio::task::yield_now().await;
+                }
+                continue;
+            }
+            if self.pending.is_empty() {
+                if self.client_has_closed {
+                    return End::ByClient;
+                }
+                if self.net.is_draining() {
+                    return End::Shutdown;
+                }
+            }
+            if let Err(end) = self.wait().await {
+                return end;
+            }
+        }
+    }
+
+    /// Starts what has arrived and may start. True: more could be started once the output is
+    /// written.
+    fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
+        loop {
+            let throttle = self.pending.take_finished(&mut self.output, &self.net.answers)?;
+            self.mute(throttle);
+            if self.stranger.is_some() && !self.info.is_stranger() {
+                self.stranger = None;
+                self.permit.known();
+                let frame_bytes_max = self.net.settings().frame_bytes_max;
+                self.input.set_limits(self.net.budget.share_of(self.info), frame_bytes_max);
+            }
+            if self.output.bytes() > OUTPUT_BYTES_MAX || self.turn == 0 {
+                return Ok(true);
+            }
+            if watchdog::is_abandoned() {
+                return Err(End::HungDisk);
+            }
+            if self.net.is_draining() || self.muted_until.is_some() {
+                return Ok(false);
+            }
+            let Some(frame) = self.take_frame()? else { return Ok(false) };
+            let may_wait = frame.len() <= COPIED_FRAME_BYTES_MAX && !dispatch::overlaps(&frame);
+            let frame = if may_wait { Bytes::copy_from_slice(&frame) } else { frame };
+            let request = dispatch::start(self.broker, self.info, frame)?;
+            self.pending.start(request, cx);
+            self.turn -= 1;
+        }
+    }
+
+    fn mute(&mut self, throttle: Duration) {
+        if !throttle.is_zero() {
+            let until = Instant::now() + throttle;
+            self.muted_until = Some(self.muted_until.map_or(until, |muted| muted.max(until)));
+        }
+    }
+
+    /// Whether the time of a throttled client is over: then it is as if it had just come.
+    fn unmute_if_due(&mut self) -> bool {
+        let is_due = self.muted_until.is_some_and(|until| until <= Instant::now());
+        if is_due {
+            self.muted_until = None;
+            self.last_activity = Instant::now();
+        }
+        is_due
+    }
+
+    /// The next frame, if it is there and may start.
+    fn take_frame(&mut self) -> Result<Option<Bytes>, End> {
+        if self.is_first_frame {
+            let Some(first) = self.input.first_bytes() else { return Ok(None) };
+            if let Some(foreign) = foreign::recognise(first) {
+                return Err(End::Foreign(foreign));
+            }
+            self.is_first_frame = false;
+        }
+        let arrived = self.input.arrived()?;
+        self.is_blocked = arrived.is_some_and(|frame| !self.pending.may_start(frame));
+        if self.is_blocked {
+            return Ok(None);
+        }
+        let frame = self.input.next_frame()?;
+        if frame.is_some() && self.input.is_within_frame() {
+            // What lies behind it is the beginning of another.
+            self.last_activity = Instant::now();
+        }
+        Ok(frame)
+    }
+
+    /// What was answered before the request that ends the connection still leaves.
+    async fn end_after_flush(&mut self, end: End) -> End {
+        let _ = self.pending.take_finished(&mut self.output, &self.net.answers);
+        match self.flush().await {
+            Ok(()) => end,
+            Err(_) => end,
+        }
+    }
+
+    async fn flush(&mut self) -> Result<(), End> {
+        if self.output.is_empty() {
+            return Ok(());
+        }
+        let started = Instant::now();
+        let mut stalled_since = started;
+        let mut left = self.output.bytes();
+        loop {
+            match self.output.try_write(&mut self.transport)? {
+                Written::All => {
+                    self.last_activity = Instant::now();
+                    return Ok(());
+                }
+                Written::TakeTurns => tokio::task::yield_now().await,
+                Written::Full => {
+                    if self.output.bytes() < left {
+                        left = self.output.bytes();
+                        stalled_since = Instant::now();
+                    }
+                    let now = Instant::now();
+                    if let Some(patience) = &mut self.stranger {
+                        patience.begin(now);
+                    }
+                    if now >= started + CHARGED_WRITE_TIMEOUT
+                        && self.net.processing.blocks_others(self.info)
+                    {
+                        self.net.processing.count_rejection();
+                        return Err(End::BlocksOthers);
+                    }
+                    let stall_max = self.idle.min(STALLED_TIME);
+                    let check_after =
+                        if self.info.is_charged() { CHARGED_WRITE_TIMEOUT } else { stall_max };
+                    let until = self.or_end_of_patience(now + check_after);
+                    let writable = tokio::time::timeout_at(until, self.transport.writable()).await;
+                    if let Some(patience) = &mut self.stranger {
+                        patience.pause(Instant::now());
+                    }
+                    match writable {
+                        Ok(writable) => writable?,
+                        Err(_) if self.stranger.is_some() => return Err(End::Stranger),
+                        Err(_) if stalled_since.elapsed() < stall_max => {}
+                        Err(_) if self.may_stall(stalled_since.elapsed()) => {}
+                        Err(_) => return Err(End::SlowReader),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a client may leave its answers unread for longer: as long as it may be idle, unless
+    /// others need the memory.
+    fn may_stall(&self, stalled: Duration) -> bool {
+        stalled < self.idle && !(self.net.answers.is_short_of_room() && self.output.holds_memory())
+    }
+
+    /// Waits until there is something to do, and reads what there is to read.
+    async fn wait(&mut self) -> Result<(), End> {
+        let waits_alone = self.pending.waits_alone();
+        let mut may_read = !self.client_has_closed
+            && self.muted_until.is_none()
+            && !self.is_blocked
+            && self.pending.has_room()
+            // A large frame would hold its room for as long as the request before it waits.
+            && !(waits_alone && self.input.needs_room());
+        if self.pending.is_empty() || waits_alone {
+            self.input.release();
+        }
+        if self.pending.is_empty() && !self.input.is_within_frame() {
+            self.output.release();
+        }
+        if let Some(patience) = self.stranger.as_mut().filter(|_| self.pending.is_empty()) {
+            patience.begin(Instant::now());
+        }
+        let deadline = self.or_end_of_patience(self.deadline(may_read));
+        if self.timer.deadline() > deadline {
+            self.timer.as_mut().reset(deadline);
+        }
+        loop {
+            let event = self.next_event(may_read).await?;
+            if let (Event::Answer | Event::Readable, Some(patience)) = (&event, &mut self.stranger)
+            {
+                patience.pause(Instant::now());
+            }
+            match event {
+                Event::Answer => return Ok(()),
+                Event::Closed => {
+                    self.pending.abandon();
+                    return Ok(());
+                }
+                Event::Timer if self.unmute_if_due() => return Ok(()),
+                Event::Timer => self.judge_time(may_read)?,
+                Event::Readable if self.input.try_prepare()? => return self.read().await,
+                Event::Readable if self.pending.is_empty() => {
+                    self.wait_for_memory().await?;
+                    return self.read().await;
+                }
+                // No memory now: what is pending gives some back.
+                Event::Readable => may_read = false,
+            }
+        }
+    }
+
+    async fn wait_for_memory(&mut self) -> Result<(), End> {
+        if let Some(bytes) = self.input.large_frame_bytes() {
+            let prepared = tokio::time::timeout(pace::patience(bytes), self.input.prepare()).await;
+            prepared.map_err(|_| Late::Overdue)??;
+        } else {
+            self.input.prepare().await?;
+        }
+        // That wait was not the client's.
+        self.last_activity = Instant::now();
+        Ok(())
+    }
+
+    async fn next_event(&mut self, may_read: bool) -> io::Result<Event> {
+        let Self { transport, pending, timer, turn, client_has_closed, .. } = self;
+        // Behind what is not read yet lies the end of a client who has gone.
+        let is_deaf = !may_read && !*client_has_closed && pending.ends_with_client();
+        let mut closed = is_deaf.then(|| Box::pin(transport.closed()));
+        let event = poll_fn(|cx| {
+            if pending.poll(cx) {
+                return Poll::Ready(Ok(Event::Answer));
+            }
+            if may_read && let Poll::Ready(ready) = transport.poll_read_ready(cx) {
+                return Poll::Ready(ready.map(|()| Event::Readable));
+            }
+            if let Some(closed) = &mut closed
+                && let Poll::Ready(closed) = closed.as_mut().poll(cx)
+            {
+                return Poll::Ready(closed.map(|()| Event::Closed));
+            }
+            let timer = timer.as_mut().poll(cx);
+            if timer.is_pending() {
+                // Others have their turn now.
+                *turn = REQUESTS_A_TURN;
+            }
+            timer.map(|()| Ok(Event::Timer))
+        });
+        event.await
+    }
+
+    /// Reads what is there, and does not wait for more.
+    async fn read(&mut self) -> Result<(), End> {
+        let was_within_frame = self.input.is_within_frame();
+        let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));
+        let Poll::Ready(read) = read.await else { return Ok(()) };
+        match read {
+            Ok(0) => {
+                // It may have closed its sending side only, and still wait for its answers. Of what
+                // it had begun to send nothing more will come.
+                self.client_has_closed = true;
+                self.input.abandon();
+                self.last_activity = Instant::now();
+                Ok(())
+            }
+            Ok(bytes) => {
+                let now = Instant::now();
+                self.last_activity = if was_within_frame {
+                    pace::on_time_until(self.last_activity, bytes, now)
+                } else {
+                    now
+                };
+                Ok(())
+            }
+            Err(error) if is_disconnect(&error) => Err(End::ByClient),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Whether it is the client's turn to go on with the frame that it has begun.
+    fn waits_for_frame(&self, may_read: bool) -> bool {
+        self.muted_until.is_none()
+            && self.input.is_within_frame()
+            && (may_read || self.pending.is_empty())
+    }
+
+    /// When the connection is to be judged if nothing happens.
+    fn deadline(&self, may_read: bool) -> Instant {
+        if let Some(until) = self.muted_until {
+            return until;
+        }
+        if self.waits_for_frame(may_read) {
+            return pace::first_judged_at(self.last_activity);
+        }
+        if self.client_has_closed {
+            let waits = self.pending.ends_with_client();
+            let patience = if waits { LINGER_TIME } else { STALLED_TIME };
+            return self.last_activity + self.idle.min(patience);
+        }
+        let holds_more = self.input.is_within_frame();
+        if !self.pending.is_empty() && !holds_more {
+            // The request's own timeout decides; the client may be idle meanwhile.
+            return Instant::now() + self.idle;
+        }
+        self.last_activity + self.idle
+    }
+
+    /// That time, or when somebody unknown has had his time.
+    fn or_end_of_patience(&self, deadline: Instant) -> Instant {
+        let patience = self.stranger.as_ref().and_then(Patience::ends_at);
+        patience.map_or(deadline, |end| deadline.min(end))
+    }
+
+    fn judge_time(&mut self, may_read: bool) -> Result<(), End> {
+        let now = Instant::now();
+        if self.stranger.as_ref().and_then(Patience::ends_at).is_some_and(|end| end <= now) {
+            return Err(End::Stranger);
+        }
+        let next = if self.waits_for_frame(may_read) {
+            let behind = now.saturating_duration_since(self.last_activity);
+            now + pace::judge(behind, self.input.is_memory_wanted())?
+        } else {
+            self.deadline(may_read)
+        };
+        if next > now {
+            let next = self.or_end_of_patience(next);
+            self.timer.as_mut().reset(next);
+            return Ok(());
+        }
+        Err(if self.input.is_within_frame() { Late::Overdue.into() } else { End::Idle })
+    }
+
+    fn report(&self, end: &End) {
+        let peer = self.info.peer;
+        match end {
+            End::ByClient | End::Shutdown | End::Idle | End::HungDisk => {
+                tracing::debug!(%peer, "Connection closed: {end}");
+            }
+            End::Io(error) if is_disconnect(error) => {
+                tracing::debug!(%peer, "Connection closed: {end}");
+            }
+            // Who it was has been said.
+            End::Request(Fault::Refused(_)) => {
+                tracing::debug!(%peer, "Connection closed: {end}");
+            }
+            End::Request(Fault::NothingToSay) => {
+                let client = Client { principal: self.info.principal().clone(), host: peer.ip() };
+                repeats::about(client, || {
+                    tracing::info!(%peer, "Closing connection to signal an error of a request with acks=0");
+                });
+            }
+            End::Io(_)
+            | End::Late(_)
+            | End::SlowReader
+            | End::BlocksOthers
+            | End::Stranger
+            | End::NoMemory { .. }
+            | End::Foreign(_)
+            | End::Frame(_)
+            | End::Request(_) => {
+                let principal = self.info.principal();
+                let user = (*principal != Principal::anonymous()).then(|| display(principal));
+                let client = Client { principal: principal.clone(), host: peer.ip() };
+                repeats::about(client, || {
+                    tracing::warn!(%peer, user, "Closing connection: {end}");
+                });
+            }
+        }
+    }
+}
+
+fn is_disconnect(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::ConnectionAborted
+    )
+}

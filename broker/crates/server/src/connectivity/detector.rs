@@ -1,0 +1,136 @@
+//! The failure detector: counts how long the controller and each broker have been silent. It performs no I/O.
+//!
+//! Time is counted in ticks that this process has executed. A broker that is paused or short of CPU executes fewer
+//! ticks, so it does not blame its peers for responses that it has not read yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The interval between two ticks.
+pub(crate) const TICK_MS: i64 = 500;
+
+/// The shortest silence that counts as a fault.
+const TIMEOUT_MIN_MS: i64 = 4_000;
+
+/// The timeout is this much shorter than `broker.session.timeout.ms`. The controller needs the time to receive and
+/// compare the reports, so a broken link moves leaders about as early as an expired session does.
+const REACTION_MS: i64 = 2_000;
+
+/// A broker is probed after this many silent ticks. An idle leader responds to a fetch about once per tick.
+const PROBE_AFTER_TICKS: i64 = 2;
+
+/// The conclusions of the detector.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// Heartbeats have gone unanswered for so long that other brokers may have replaced this one.
+    pub lost_controller: bool,
+    /// The active brokers whose inter-broker listener does not respond.
+    pub unreachable: BTreeSet<i32>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Detector {
+    broker_timeout_ticks: i64,
+    controller_timeout_ticks: i64,
+    controller_silent_ticks: i64,
+    silent_ticks: BTreeMap<i32, i64>,
+}
+
+impl Detector {
+    pub(crate) fn new(session_timeout_ms: i64, heartbeat_interval_ms: i64) -> Self {
+        let timeout_ms = (session_timeout_ms - REACTION_MS).max(TIMEOUT_MIN_MS);
+        Self {
+            broker_timeout_ticks: timeout_ms / TICK_MS,
+            controller_timeout_ticks: timeout_ms.max(heartbeat_interval_ms + REACTION_MS) / TICK_MS,
+            controller_silent_ticks: 0,
+            silent_ticks: BTreeMap::new(),
+        }
+    }
+
+    /// Advances the time by one tick. `peers` are the other active brokers; returns those to probe.
+    pub(crate) fn tick(&mut self, peers: impl Iterator<Item = i32>) -> Vec<i32> {
+        self.controller_silent_ticks += 1;
+        let ticks = |id| self.silent_ticks.get(&id).map_or(1, |ticks| ticks + 1);
+        self.silent_ticks = peers.map(|id| (id, ticks(id))).collect();
+        self.silent_for(PROBE_AFTER_TICKS + 1).collect()
+    }
+
+    pub(crate) fn broker_responded(&mut self, broker_id: i32) {
+        self.silent_ticks.remove(&broker_id);
+    }
+
+    pub(crate) fn controller_responded(&mut self, is_fenced: bool) {
+        // The peers were probably silent because of this broker's own outage, which has just ended.
+        if is_fenced || self.has_lost_controller() {
+            self.silent_ticks.clear();
+        }
+        self.controller_silent_ticks = 0;
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let unreachable = self.silent_for(self.broker_timeout_ticks).collect();
+        Status { lost_controller: self.has_lost_controller(), unreachable }
+    }
+
+    /// Returns the unreachable brokers to report. The first heartbeat after an outage must not blame the peers.
+    pub(crate) fn reportable(&self) -> Vec<i32> {
+        if self.has_lost_controller() {
+            return Vec::new();
+        }
+        self.silent_for(self.broker_timeout_ticks).collect()
+    }
+
+    fn has_lost_controller(&self) -> bool {
+        self.controller_silent_ticks >= self.controller_timeout_ticks
+    }
+
+    fn silent_for(&self, ticks: i64) -> impl Iterator<Item = i32> {
+        self.silent_ticks.iter().filter(move |(_, silent)| **silent >= ticks).map(|(id, _)| *id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs for `ms`, during which only the controller and broker 2 respond.
+    fn run_without_broker_3(detector: &mut Detector, ms: i64) {
+        for _ in 0..ms / TICK_MS {
+            assert!(!detector.tick([2, 3].into_iter()).contains(&2));
+            detector.broker_responded(2);
+            detector.controller_responded(false);
+        }
+    }
+
+    #[test]
+    fn a_silent_broker_is_probed_and_then_reported() {
+        let mut detector = Detector::new(6_000, 1_000);
+        run_without_broker_3(&mut detector, 3_000);
+        assert_eq!(detector.tick([2, 3].into_iter()), [3]);
+        assert!(detector.reportable().is_empty());
+        run_without_broker_3(&mut detector, 500);
+        assert_eq!(detector.reportable(), [3]);
+        detector.broker_responded(3);
+        assert_eq!(detector.status(), Status::default());
+    }
+
+    #[test]
+    fn a_long_session_timeout_delays_the_report() {
+        let mut detector = Detector::new(60_000, 2_000);
+        run_without_broker_3(&mut detector, 57_500);
+        assert!(detector.reportable().is_empty());
+        run_without_broker_3(&mut detector, 500);
+        assert_eq!(detector.reportable(), [3]);
+    }
+
+    #[test]
+    fn a_broker_does_not_blame_its_peers_for_its_own_outage() {
+        let mut detector = Detector::new(6_000, 1_000);
+        for _ in 0..8 {
+            detector.tick([2, 3].into_iter());
+        }
+        assert_eq!(detector.status(), Status { lost_controller: true, unreachable: [2, 3].into() });
+        assert!(detector.reportable().is_empty());
+        detector.controller_responded(false);
+        assert_eq!(detector.status(), Status::default());
+    }
+}

@@ -1,0 +1,260 @@
+//! From a frame to a handler and back: the one table of served APIs, and the one wrapper around
+//! every request.
+//!
+//! The wrapper reads the header, refuses what is not served, charges ([`Cost`]) and decodes the request, asks the
+//! authorizer where one resource decides over the whole request (the row says so), runs the handler
+//! within a span, isolates its panics, tells the quota what it has cost, encodes the answer and
+//! counts. Handlers see none of this; they ask the authorizer themselves for the topics that a
+//! request names ([`Broker::allows`]), and the row says what ([`Check`]). See [`crate::security`]
+//! and [`crate::quota`].
+
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_coordinator::runtime::owned::owned_str;
+use broker_security::context::{ConnectionInfo, RequestContext};
+use broker_security::sasl::Frame;
+use broker_security::{Operation, Resource};
+use bytes::Bytes;
+use protocol_codec::ApiKey;
+use protocol_codec::header::RequestHeader;
+use protocol_codec::messages::{self, Request};
+use protocol_codec::wire::Reader;
+
+use crate::api::api_table;
+use crate::api::{Api, Serves, Waits, find};
+use crate::broker::Broker;
+use crate::handlers;
+use crate::quota::Usage;
+use crate::response::Answer;
+use crate::response::Answered;
+use crate::response::Fault;
+
+mod cost;
+mod running;
+
+pub use cost::Cost;
+pub use running::Running;
+
+/// A started request: decoding, handling and encoding, as one future.
+pub type RequestFuture<'a> = Pin<Box<dyn Future<Output = Result<Answered, Fault>> + Send + 'a>>;
+
+/// Decodes, authorizes and handles one request. The last argument is the request's size in bytes.
+type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> RequestFuture<'a>;
+
+/// Generates `handler` from the rows of the API table.
+macro_rules! handlers {
+    ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
+        $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
+        fn handler(key: ApiKey) -> Option<Handler> {
+            #[allow(unreachable_patterns, reason = "the table may serve every API")]
+            let handler: Handler = match key {
+                $(ApiKey::$key => |broker, context, reader, request_bytes| Box::pin(async move {
+                    let cost = &handlers!(@cost $($cost)?);
+                    let (request, mut admission) =
+                        cost::admit::<messages::$module::Request>(broker, &context, cost, reader).await?;
+                    handlers!(@ask $who $what $module (broker context request request_bytes));
+                    let handler = pin!(handlers::$module::handle(broker, &context, request));
+                    let answer = admission.run(broker, cost, handler).await;
+                    let answered = finish(broker, &context, request_bytes, answer, Serves::$serves)?;
+                    Ok(admission.finish(answered))
+                }),)*
+                _ => return None,
+            };
+            Some(handler)
+        }
+    };
+    (@cost) => { Cost::DEFAULT };
+    (@cost $cost:ident) => { Cost::$cost };
+    (@ask unchecked $why:literal $module:ident $request:tt) => {};
+    (@ask handler $questions:tt $module:ident $request:tt) => {};
+    (@ask $operation:ident $kind:ident $module:ident
+        ($broker:ident $context:ident $request:ident $request_bytes:ident)) => {
+        let resource = handlers!(@resource $kind $request);
+        if !$broker.allows(&$context, Operation::$operation, resource) {
+            let error_code = resource.denied().into();
+            #[allow(clippy::needless_update, reason = "some answers have nothing else")]
+            let answer = messages::$module::Response { error_code, ..Default::default() };
+            return end($broker, &$context, $request_bytes, answer, Asker::Client);
+        }
+    };
+    (@resource Cluster $request:ident) => { Resource::Cluster };
+    (@resource Group $request:ident) => { Resource::Group(&$request.group_id) };
+}
+
+api_table!(handlers);
+
+/// Starts the request in a frame.
+pub fn start<'a>(
+    broker: &'a Broker,
+    connection: &Arc<ConnectionInfo>,
+    frame: Bytes,
+) -> Result<Running<'a>, Fault> {
+    if let Some(exchange) = connection.exchange()
+        && broker.authenticator().admit(exchange, &frame, || broker.clock().wall_ms())?
+            == Frame::Bare
+        && let Some(row) = find(ApiKey::SaslAuthenticate)
+    {
+        return Ok(start_bare_message(row, broker, connection, frame));
+    }
+    if let Some(context) = newer_api_versions(connection, &frame)
+        && let Some(row) = find(ApiKey::ApiVersions)
+    {
+        let trace = running::Trace::of(&context);
+        let answer = handlers::api_versions::too_new(&context).map(Answered::from);
+        let future = Box::pin(std::future::ready(answer));
+        return Ok(Running::new(row, frame.len(), broker.metrics(), trace, future));
+    }
+    let request_bytes = frame.len();
+    let mut reader = Reader::new(frame);
+    let header = RequestHeader::decode(&mut reader).map_err(Fault::Header)?;
+    let (api, version) = (header.api_key, header.api_version);
+    let is_served =
+        |row: &&Api| row.versions.contains(&version) && row.serves.is_reachable_by(connection);
+    let Some((row, handler)) = find(api).filter(is_served).zip(handler(api)) else {
+        return Err(Fault::NotServed { api, version });
+    };
+    // A slice would keep the frame, and its part of the memory budget, for as long as the request waits.
+    let client_id = match row.waits {
+        Waits::WhileConnected => header.client_id.as_ref().map(owned_str),
+        Waits::Alone | Waits::Overlapping => header.client_id,
+    };
+    let context = RequestContext {
+        api_key: api,
+        api_version: version,
+        correlation_id: header.correlation_id,
+        client_id,
+        connection: connection.clone(),
+        received: Instant::now(),
+        answer_bytes_max: broker.net().answers.room_bytes(),
+    };
+    let trace = running::Trace::of(&context);
+    let future = handler(broker, context, reader, request_bytes);
+    Ok(Running::new(row, request_bytes, broker.metrics(), trace, future))
+}
+
+/// A message of a SASL mechanism without a request around it.
+fn start_bare_message<'a>(
+    row: &'static Api,
+    broker: &'a Broker,
+    connection: &Arc<ConnectionInfo>,
+    frame: Bytes,
+) -> Running<'a> {
+    let context = RequestContext {
+        api_key: row.key,
+        api_version: 0,
+        correlation_id: 0,
+        client_id: None,
+        connection: connection.clone(),
+        received: Instant::now(),
+        answer_bytes_max: usize::MAX,
+    };
+    let (trace, request_bytes) = (running::Trace::of(&context), frame.len());
+    let future = Box::pin(async move {
+        handlers::sasl_authenticate::bare_message(broker, &context, &frame).await
+    });
+    Running::new(row, request_bytes, broker.metrics(), trace, future)
+}
+
+/// An ApiVersions request in a version that is not served. What follows its correlation id may be
+/// of any shape and is not looked at.
+fn newer_api_versions(connection: &Arc<ConnectionInfo>, frame: &Bytes) -> Option<RequestContext> {
+    let [k0, k1, v0, v1, correlation_id @ ..] = *frame.first_chunk::<8>()?;
+    let api_version = i16::from_be_bytes([v0, v1]);
+    let is_newer = i16::from_be_bytes([k0, k1]) == ApiKey::ApiVersions.code()
+        && !ApiKey::ApiVersions.versions().contains(&api_version);
+    is_newer.then(|| RequestContext {
+        api_key: ApiKey::ApiVersions,
+        api_version,
+        correlation_id: i32::from_be_bytes(correlation_id),
+        client_id: None,
+        connection: connection.clone(),
+        received: Instant::now(),
+        answer_bytes_max: usize::MAX,
+    })
+}
+
+/// For whom a request was done. What is refused was asked by a client, whoever he says that he is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Asker {
+    Client,
+    Broker,
+}
+
+/// Ends a request that has been done.
+fn finish(
+    broker: &Broker,
+    context: &RequestContext,
+    request_bytes: usize,
+    answer: impl Answer,
+    serves: Serves,
+) -> Result<Answered, Fault> {
+    let is_for_broker = answer.is_for_broker() || serves == Serves::Quorum;
+    let asker = if is_for_broker { Asker::Broker } else { Asker::Client };
+    end(broker, context, request_bytes, answer, asker)
+}
+
+/// Tells the quota of the request, and the client what the quota says.
+fn end(
+    broker: &Broker,
+    context: &RequestContext,
+    request_bytes: usize,
+    mut answer: impl Answer,
+    asker: Asker,
+) -> Result<Answered, Fault> {
+    let is_broker = has_broker_client_id(context);
+    let is_handshake = matches!(
+        context.api_key,
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+    );
+    if asker == Asker::Client && !is_handshake && !is_broker {
+        context.connection.count_as_client(&broker.net().clients);
+    }
+    let mut throttle = broker.client_quotas().record(&Usage {
+        connection: &context.connection,
+        client_id: context.client_id.as_deref().unwrap_or_default(),
+        api: context.api_key,
+        request_bytes,
+        acquired_bytes: answer.acquired_bytes(),
+        is_answered: answer.is_told(),
+        is_between_brokers: asker == Asker::Broker,
+    });
+    if let Some(told_ms) = answer.throttle_time_ms() {
+        // The controller may have something to say, too.
+        throttle = throttle.max(Duration::from_millis(u64::try_from(*told_ms).unwrap_or(0)));
+        *told_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
+    }
+    let is_for_node = asker == Asker::Broker;
+    Ok(Answered { reply: answer.encode(context)?, throttle, charge: None, is_for_node })
+}
+
+/// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.
+fn has_broker_client_id(context: &RequestContext) -> bool {
+    let suffix = context.client_id.as_deref().and_then(|id| id.strip_prefix("broker-"));
+    suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()))
+}
+
+/// Whether the request in this frame may start while another one like it waits.
+pub fn overlaps(frame: &[u8]) -> bool {
+    let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
+    key.and_then(ApiKey::from_code)
+        .and_then(find)
+        .is_some_and(|api| api.waits == Waits::Overlapping)
+}
+
+fn decode<R: Request>(context: &RequestContext, reader: &mut Reader) -> Result<R, Fault> {
+    let version = context.api_version;
+    let fault = |error| Fault::Decode { api: R::KEY, version, error };
+    let request = R::decode(reader, version).map_err(fault)?;
+    let surplus = reader.remaining();
+    if surplus > 0 {
+        // Kafka ignores them, and librdkafka sends three after a Metadata request for all topics.
+        tracing::debug!(api = %R::KEY, version, surplus, "Bytes after the end of a request");
+    }
+    Ok(request)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,125 @@
+//! The errors of the layers below as Kafka's error codes: the only place that knows both.
+
+use broker_config::alter::AlterError;
+use controller::ControllerError;
+use protocol_codec::{ErrorCode, StrBytes};
+use storage::log::Unwritable;
+use storage::log::producer_state::ProducerStateError;
+use storage::log::retention::DeleteRecordsError;
+use storage::{AppendError, NotDurable, ReadError, SegmentError};
+
+/// Errors that become a code of a response.
+pub trait ToErrorCode {
+    fn error_code(&self) -> ErrorCode;
+}
+
+impl ToErrorCode for AppendError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            AppendError::NotLeader { .. } | AppendError::Unwritable(Unwritable::DirHung { .. }) => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            AppendError::Producer(error) => error.error_code(),
+            AppendError::Unverified(_) => ErrorCode::InvalidTxnState,
+            AppendError::NewProducer(_) => ErrorCode::NotEnoughReplicas,
+            AppendError::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,
+            AppendError::BatchLargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
+            AppendError::Marker(_) => ErrorCode::InvalidRecord,
+            AppendError::OffsetsExhausted(_)
+            | AppendError::NoSpace { .. }
+            | AppendError::Unwritable(_)
+            | AppendError::Write { .. }
+            | AppendError::Segment(_)
+            | AppendError::NotFlushed(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+impl ToErrorCode for ProducerStateError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            ProducerStateError::OutOfOrderSequence { .. }
+            | ProducerStateError::NewEpochNotAtZero { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            ProducerStateError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            ProducerStateError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
+            ProducerStateError::StaleMarker { .. } => ErrorCode::DuplicateSequenceNumber,
+            ProducerStateError::TransactionCoordinatorFenced { .. } => {
+                ErrorCode::TransactionCoordinatorFenced
+            }
+        }
+    }
+}
+
+impl ToErrorCode for NotDurable {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            NotDurable::Unwritable(_) => ErrorCode::KafkaStorageError,
+            NotDurable::NotLeader => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+}
+
+impl ToErrorCode for ReadError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            ReadError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadError::Segment(error) => error.error_code(),
+        }
+    }
+}
+
+impl ToErrorCode for SegmentError {
+    fn error_code(&self) -> ErrorCode {
+        ErrorCode::KafkaStorageError
+    }
+}
+
+impl ToErrorCode for DeleteRecordsError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            DeleteRecordsError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            DeleteRecordsError::Unwritable(_) => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+/// Kafka's sentence for UNKNOWN_TOPIC_OR_PARTITION, where an answer has room for one.
+pub const NOT_HOSTED: &str = "This server does not host this topic-partition.";
+
+/// Returns Kafka's message for an error code, or `None` for a code that Kafka usually sends without one. Clients then
+/// show their own description of the code.
+pub fn default_message(code: ErrorCode) -> Option<StrBytes> {
+    let message = match code {
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::InvalidGroupId => "The group id is invalid.",
+        ErrorCode::NonEmptyGroup => "The group is not empty.",
+        ErrorCode::UnknownTopicOrPartition => NOT_HOSTED,
+        _ => return None,
+    };
+    Some(StrBytes::from_static(message))
+}
+
+impl ToErrorCode for AlterError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            AlterError::InvalidConfig(_) => ErrorCode::InvalidConfig,
+            AlterError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        }
+    }
+}
+
+impl ToErrorCode for ControllerError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            ControllerError::NotController { .. } => ErrorCode::NotController,
+            // Whether it happened is not known: a client that repeats it finds out.
+            ControllerError::OutcomeUnknown => ErrorCode::RequestTimedOut,
+            ControllerError::NoSpace => ErrorCode::KafkaStorageError,
+            ControllerError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
+            ControllerError::Stopped(_) => ErrorCode::NotController,
+            ControllerError::Internal(_) => ErrorCode::UnknownServerError,
+        }
+    }
+}

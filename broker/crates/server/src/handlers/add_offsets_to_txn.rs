@@ -1,0 +1,37 @@
+//! AddOffsetsToTxn: a producer is about to commit offsets of a group within its transaction.
+
+use std::collections::BTreeSet;
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_coordinator::transaction::event::Add;
+use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::add_offsets_to_txn::{Request, Response};
+
+use super::init_producer_id::known_to;
+use crate::broker::Broker;
+
+/// First version whose clients know PRODUCER_FENCED.
+const VERSION_FENCED: i16 = 2;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let Request { transactional_id, producer_id, producer_epoch, group_id } = request;
+    let id = Resource::TransactionalId(&transactional_id);
+    let group = Resource::Group(&group_id);
+    let error = if !broker.allows(context, Operation::Write, id) {
+        id.denied()
+    } else if !broker.allows(context, Operation::Read, group) {
+        group.denied()
+    } else if transactional_id.is_empty() {
+        ErrorCode::InvalidRequest
+    } else {
+        let producer = Producer { id: producer_id, epoch: producer_epoch };
+        let partition = broker.groups().partition_for(&group_id);
+        let partitions = Partitions::from([(OFFSETS_TOPIC.into(), BTreeSet::from([partition]))]);
+        let add = Add { transactional_id, producer, partitions };
+        known_to(context, VERSION_FENCED, broker.transactions().add(add).await)
+    };
+    Response { error_code: error.into(), ..Default::default() }
+}

@@ -1,0 +1,162 @@
+//! AddPartitionsToTxn: a producer says where its transaction is about to write. All of it, or nothing.
+//!
+//! From version 4 on other brokers ask, for several producers at a time: they lead the partitions and add
+//! them, or make sure that they were added ([`crate::transaction::verification`]).
+
+use std::collections::HashMap;
+
+use broker_coordinator::transaction::event::Add;
+use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTopicResult, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::init_producer_id::known_to;
+use super::produce::is_internal;
+use crate::broker::Broker;
+use crate::links::Place;
+use crate::response::ToBroker;
+use crate::transaction::verification::{self, Question};
+
+/// First version whose clients know PRODUCER_FENCED.
+const VERSION_FENCED: i16 = 2;
+
+/// First version that brokers speak.
+const VERSION_BROKERS: i16 = 4;
+
+/// Partitions that do not belong to the transaction afterwards, and why.
+type Refused = HashMap<Place, ErrorCode>;
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> ToBroker<Response> {
+    if context.api_version < VERSION_BROKERS {
+        let response = of_client(broker, context, request).await;
+        return ToBroker { response, is_allowed: false };
+    }
+    let is_allowed = broker.allows(context, Operation::ClusterAction, Resource::Cluster);
+    let response = if is_allowed {
+        of_brokers(broker, request).await
+    } else {
+        Response { error_code: Resource::Cluster.denied().into(), ..Default::default() }
+    };
+    ToBroker { response, is_allowed }
+}
+
+async fn of_client(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let transactional_id = request.v3_and_below_transactional_id;
+    let topics = request.v3_and_below_topics;
+    let id = Resource::TransactionalId(&transactional_id);
+    if !broker.allows(context, Operation::Write, id) {
+        let results_by_topic_v3_and_below = results(topics, &Refused::new(), id.denied());
+        return Response { results_by_topic_v3_and_below, ..Default::default() };
+    }
+    let refused = refused(broker, context, &topics);
+    let error = if transactional_id.is_empty() {
+        ErrorCode::InvalidRequest
+    } else if !refused.is_empty() {
+        ErrorCode::OperationNotAttempted
+    } else {
+        let (id, epoch) = (request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
+        let (producer, partitions) = (Producer { id, epoch }, by_topic(&topics));
+        let add = Add { transactional_id, producer, partitions };
+        known_to(context, VERSION_FENCED, broker.transactions().add(add).await)
+    };
+    let results_by_topic_v3_and_below = results(topics, &refused, error);
+    Response { results_by_topic_v3_and_below, ..Default::default() }
+}
+
+async fn of_brokers(broker: &Broker, request: Request) -> Response {
+    let mut results_by_transaction = Vec::with_capacity(request.transactions.len());
+    for asked in request.transactions {
+        let transactional_id = asked.transactional_id;
+        let mut refused = unknown(broker, &asked.topics);
+        let error = if transactional_id.is_empty() {
+            ErrorCode::InvalidRequest
+        } else if !refused.is_empty() {
+            ErrorCode::OperationNotAttempted
+        } else {
+            let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
+            let (id, partitions) = (transactional_id.clone(), by_topic(&asked.topics));
+            let add = Add { transactional_id: id, producer, partitions };
+            let question = if asked.verify_only { Question::Verify } else { Question::Add };
+            match verification::answer(broker.transaction_context(), question, add).await {
+                Ok(missing) => {
+                    let missing = missing.into_iter().flat_map(|(topic, partitions)| {
+                        partitions.into_iter().map(move |index| (topic.clone(), index))
+                    });
+                    refused.extend(missing.map(|at| (at, ErrorCode::TransactionAbortable)));
+                    ErrorCode::None
+                }
+                Err(error) => error,
+            }
+        };
+        let topic_results = results(asked.topics, &refused, error);
+        results_by_transaction.push(AddPartitionsToTxnResult { transactional_id, topic_results });
+    }
+    Response { results_by_transaction, ..Default::default() }
+}
+
+fn by_topic(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
+    let mut partitions = Partitions::new();
+    for topic in topics {
+        partitions.entry(topic.name.clone()).or_default().extend(&topic.partitions);
+    }
+    partitions
+}
+
+/// The answer for each partition: its own error, or that of all.
+fn results(
+    topics: Vec<AddPartitionsToTxnTopic>,
+    refused: &Refused,
+    error: ErrorCode,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let of_topic = |AddPartitionsToTxnTopic { name, partitions }| {
+        let results = partitions.into_iter().map(|partition_index| {
+            let own = refused.get(&(StrBytes::clone(&name), partition_index)).copied();
+            let partition_error_code = own.unwrap_or(error).into();
+            AddPartitionsToTxnPartitionResult { partition_index, partition_error_code }
+        });
+        let results_by_partition = results.collect();
+        AddPartitionsToTxnTopicResult { name, results_by_partition }
+    };
+    topics.into_iter().map(of_topic).collect()
+}
+
+/// What a client may not write to, or what is not there.
+fn refused(
+    broker: &Broker,
+    context: &RequestContext,
+    topics: &[AddPartitionsToTxnTopic],
+) -> Refused {
+    let mut refused = unknown(broker, topics);
+    for AddPartitionsToTxnTopic { name, partitions } in topics {
+        if is_internal(name) || !broker.allows(context, Operation::Write, Resource::Topic(name)) {
+            let denied =
+                |index: &i32| ((name.clone(), *index), ErrorCode::TopicAuthorizationFailed);
+            refused.extend(partitions.iter().map(denied));
+        }
+    }
+    refused
+}
+
+fn unknown(broker: &Broker, topics: &[AddPartitionsToTxnTopic]) -> Refused {
+    let image = broker.image();
+    let mut unknown = Refused::new();
+    for AddPartitionsToTxnTopic { name, partitions } in topics {
+        let topic = image.topics.by_name(name);
+        let is_unknown =
+            |index: &&i32| topic.is_none_or(|topic| topic.partition(**index).is_none());
+        let unknown_ones = partitions.iter().filter(is_unknown);
+        unknown.extend(
+            unknown_ones.map(|index| ((name.clone(), *index), ErrorCode::UnknownTopicOrPartition)),
+        );
+    }
+    unknown
+}

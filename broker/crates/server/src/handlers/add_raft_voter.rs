@@ -1,0 +1,31 @@
+//! AddRaftVoter: a controller that follows the metadata quorum gets a vote in it (KIP-853).
+
+use broker_security::context::RequestContext;
+use controller::Voter;
+use controller::membership::VoterChange;
+use protocol_codec::messages::add_raft_voter::{Request, Response};
+use protocol_codec::{ErrorCode, Uuid};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{change_voters, code_and_message};
+
+/// Answers once it votes, whatever `ack_when_committed` says. Where it is, it has said itself.
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let refused = |message: &str| Response {
+        error_code: ErrorCode::InvalidRequest.into(),
+        error_message: Some(message.into()),
+        ..Default::default()
+    };
+    if request.voter_id < 0 || request.voter_directory_id == Uuid::ZERO {
+        return refused("Add voter request didn't include a valid voter");
+    }
+    if request.listeners.is_empty() {
+        return refused("Add voter request didn't include an endpoint");
+    }
+    let voter = Voter { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let changed =
+        change_voters(broker, context, request.cluster_id.as_deref(), VoterChange::Add(voter))
+            .await;
+    let (error_code, error_message) = code_and_message(changed);
+    Response { error_code, error_message, ..Default::default() }
+}

@@ -1,0 +1,97 @@
+//! AlterClientQuotas: quotas of users, client ids and addresses are set and removed (KIP-546).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
+use controller::image::client_quotas::{IP, QuotaEntity};
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::alter_client_quotas::{
+    EntityData, Request, RequestEntryData, Response, ResponseEntryData,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, submit, unexpected};
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let asked: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
+    if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
+        return response(all(&asked, &ApiError::bare(Resource::Cluster.denied())));
+    }
+    let mut refused = Vec::new();
+    let mut alterations = Vec::with_capacity(asked.len());
+    for alteration in asked {
+        match check(&alteration).await {
+            Ok(()) => alterations.push(alteration),
+            Err(error) => refused.extend(all(&[alteration], &error)),
+        }
+    }
+    let command = AlterClientQuotas { alterations, validate_only: request.validate_only };
+    let mut results =
+        match submit(broker, context, Command::AlterClientQuotas(command.clone())).await {
+            Ok(Outcome::AlterClientQuotas(results)) => results,
+            Ok(other) => all(&command.alterations, &unexpected(&other)),
+            Err(error) => all(&command.alterations, &error),
+        };
+    results.append(&mut refused);
+    response(results)
+}
+
+fn alteration(entry: &RequestEntryData) -> QuotaAlteration {
+    let text = |text: &StrBytes| Arc::<str>::from(&**text);
+    // Of a type that is named twice the last name counts, as in Kafka.
+    let entity: BTreeMap<Arc<str>, Option<Arc<str>>> = entry
+        .entity
+        .iter()
+        .map(|part| (text(&part.entity_type), part.entity_name.as_ref().map(text)))
+        .collect();
+    let ops = entry.ops.iter().map(|op| (text(&op.key), (!op.remove).then_some(op.value)));
+    QuotaAlteration { entity: entity.into_iter().collect(), ops: ops.collect() }
+}
+
+/// What the controller does not look at: a number that is none, and a host that nobody knows.
+async fn check(alteration: &QuotaAlteration) -> Result<(), ApiError> {
+    let invalid = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    let not_finite = |(_, value): &&(_, Option<f64>)| value.is_some_and(|value| !value.is_finite());
+    if let Some((key, _)) = alteration.ops.iter().find(not_finite) {
+        return invalid(format!("Quota {key} must be a finite number"));
+    }
+    match &alteration.entity[..] {
+        [(kind, Some(host))] if **kind == *IP && !host.is_empty() && !is_known(host).await => {
+            invalid(format!("{host} is not a valid IP or resolvable host."))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn is_known(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok() || tokio::net::lookup_host((host, 0)).await.is_ok()
+}
+
+fn all(alterations: &[QuotaAlteration], error: &ApiError) -> Vec<QuotaAlterationResult> {
+    let failed = |alteration: &QuotaAlteration| QuotaAlterationResult {
+        entity: alteration.entity.clone(),
+        result: Err(error.clone()),
+    };
+    alterations.iter().map(failed).collect()
+}
+
+fn response(results: Vec<QuotaAlterationResult>) -> Response {
+    let entry = |result: QuotaAlterationResult| {
+        let (error_code, error_message) = code_and_message(result.result);
+        ResponseEntryData { error_code, error_message, entity: entity(&result.entity) }
+    };
+    Response { entries: results.into_iter().map(entry).collect(), ..Default::default() }
+}
+
+fn entity(entity: &QuotaEntity) -> Vec<EntityData> {
+    let part = |(kind, name): &(Arc<str>, Option<Arc<str>>)| EntityData {
+        entity_type: StrBytes::from(&**kind),
+        entity_name: name.as_deref().map(StrBytes::from),
+    };
+    entity.iter().map(part).collect()
+}

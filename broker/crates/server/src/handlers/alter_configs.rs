@@ -1,0 +1,200 @@
+//! AlterConfigs, the older way: the named configs are set and all others of the resource are gone.
+
+use std::sync::Arc;
+
+use broker_common::{blocking, java_text};
+use broker_config::alter::{CONFIGS_OF_ANOTHER, must_be_this_broker};
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
+use controller::image::configs::{ConfigResource, ConfigResourceType};
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::alter_configs::{
+    AlterConfigsResource, AlterConfigsResourceResponse, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode as _;
+use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let changes =
+        request.resources.iter().map(|resource| change(broker, context, resource)).collect();
+    let results = alter(broker, context, changes, request.validate_only).await;
+    let answer = |(resource, result): (&AlterConfigsResource, Result<(), ApiError>)| {
+        let (error_code, error_message) = code_and_message(result);
+        AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+        }
+    };
+    let responses = request.resources.iter().zip(results).map(answer).collect();
+    Response { responses, ..Default::default() }
+}
+
+fn change(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: &AlterConfigsResource,
+) -> Result<ConfigChange, ApiError> {
+    let named = resource_of(broker, context, resource.resource_type, &resource.resource_name)?;
+    let text = |text: &StrBytes| Arc::<str>::from(&**text);
+    let configs = resource.configs.iter();
+    let configs = configs.map(|config| (text(&config.name), config.value.as_ref().map(text)));
+    Ok(ConfigChange { resource: named, operations: ConfigOperations::Replace(configs.collect()) })
+}
+
+/// The resource whose configs a request changes.
+///
+/// # Errors
+/// A type whose configs the metadata does not keep, another broker, or something that the client may not
+/// change.
+pub fn resource_of(
+    broker: &Broker,
+    context: &RequestContext,
+    kind: i8,
+    name: &str,
+) -> Result<ConfigResource, ApiError> {
+    let Some(kind) = ConfigResourceType::from_code(kind) else {
+        let text = format!("Unknown resource type {kind}");
+        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+    };
+    if kind == ConfigResourceType::Broker && !name.is_empty() {
+        must_be_this_broker(name, broker.node_id(), CONFIGS_OF_ANOTHER)
+            .map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
+    }
+    let resource = guarding(Some(kind), name);
+    if !broker.allows(context, Operation::AlterConfigs, resource) {
+        return Err(denied(resource));
+    }
+    Ok(ConfigResource::new(kind, name))
+}
+
+/// What the rights to configs are given for. `None`: log levels.
+pub fn guarding(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
+    match kind {
+        Some(ConfigResourceType::Topic) => Resource::Topic(name),
+        Some(ConfigResourceType::Group) => Resource::Group(name),
+        Some(ConfigResourceType::Broker | ConfigResourceType::ClientMetrics) | None => {
+            Resource::Cluster
+        }
+    }
+}
+
+/// Refuses settings of TLS with which this node's listeners could not go on. It is asked here, as the files
+/// that they name are on this machine, and the active controller may be another.
+fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError> {
+    let resource = &change.resource;
+    if resource.kind != ConfigResourceType::Broker || resource.name.is_empty() {
+        return Ok(());
+    }
+    let changes = whole_values(change);
+    let replaces = matches!(change.operations, ConfigOperations::Replace(_));
+    if !replaces && !changes.iter().any(|(name, _)| name.contains(".ssl.")) {
+        return Ok(());
+    }
+    // What is wrong with the settings themselves is said in Kafka's words by who decides.
+    let Ok(changed) = broker.config().changed(replaces, changes) else { return Ok(()) };
+    blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
+        let refused = "Validation of dynamic config update of SSLFactory failed";
+        ApiError::new(ErrorCode::InvalidRequest, format!("{refused}: {error}"))
+    })
+}
+
+/// Checks that the client may perform the writes that a share group's dead-letter configs make the broker perform.
+///
+/// A request that sets the topic is checked even if the value seems unchanged, because this node's metadata may be
+/// stale. Removing the topic or disabling copies needs no permission on the topic.
+fn authorize_dead_letters(
+    broker: &Broker,
+    context: &RequestContext,
+    change: &ConfigChange,
+) -> Result<(), ApiError> {
+    if change.resource.kind != ConfigResourceType::Group {
+        return Ok(());
+    }
+    let (image, changes) = (broker.image(), whole_values(change));
+    let values_of =
+        |key: &'static str| changes.iter().filter(move |(name, _)| *name == key).map(|one| one.1);
+    let mut topics: Vec<_> = values_of(DEAD_LETTER_TOPIC).collect();
+    let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
+    let keeps_topic =
+        topics.is_empty() && matches!(change.operations, ConfigOperations::Incremental(_));
+    if keeps_topic && values_of(DEAD_LETTER_COPY).flatten().any(is_true) {
+        topics.push(image.configs.value(&change.resource, DEAD_LETTER_TOPIC).map(|topic| &**topic));
+    }
+    let creates = broker.config().share.creates_dead_letter_topics;
+    for name in topics.into_iter().flatten().map(java_text::trim).filter(|name| !name.is_empty()) {
+        let topic = Resource::Topic(name);
+        let missing = if !broker.allows(context, Operation::Write, topic) {
+            "Write"
+        } else if creates
+            && image.topics.by_name(name).is_none()
+            && !broker.shows(context, Operation::Create, Resource::Cluster)
+            && !broker.allows(context, Operation::Create, topic)
+        {
+            "Create"
+        } else {
+            continue;
+        };
+        let text = format!(
+            "Topic authorization failed: the change needs {missing} permission on the topic in {DEAD_LETTER_TOPIC}."
+        );
+        return Err(ApiError::new(topic.denied(), text));
+    }
+    Ok(())
+}
+
+/// Returns the configs that a change sets or deletes. The controller rejects the other operations except for lists.
+fn whole_values(change: &ConfigChange) -> Vec<(&str, Option<&str>)> {
+    match &change.operations {
+        ConfigOperations::Replace(all) => {
+            all.iter().map(|(name, value)| (&**name, value.as_deref())).collect()
+        }
+        ConfigOperations::Incremental(some) => some.iter().filter_map(single).collect(),
+    }
+}
+
+/// An operation that says the whole value of a config. The others are for lists.
+fn single((name, operation): &(Arc<str>, ConfigOperation)) -> Option<(&str, Option<&str>)> {
+    match operation {
+        ConfigOperation::Set(value) => Some((name, value.as_deref())),
+        ConfigOperation::Delete => Some((name, None)),
+        ConfigOperation::Append(_) | ConfigOperation::Subtract(_) => None,
+    }
+}
+
+/// Has the controller make the changes that are well formed; answers in the order of `changes`.
+pub async fn alter(
+    broker: &Broker,
+    context: &RequestContext,
+    changes: Vec<Result<ConfigChange, ApiError>>,
+    validate_only: bool,
+) -> Vec<Result<(), ApiError>> {
+    let usable = |change: ConfigChange| {
+        authorize_dead_letters(broker, context, &change)?;
+        keys_are_usable(broker, &change).map(|()| change)
+    };
+    let changes: Vec<_> = changes.into_iter().map(|change| change.and_then(usable)).collect();
+    let good: Vec<ConfigChange> = changes.iter().filter_map(|change| change.clone().ok()).collect();
+    let count = good.len();
+    let command = Command::AlterConfigs(AlterConfigs { changes: good, validate_only });
+    let decided = match submit(broker, context, command).await {
+        Ok(Outcome::AlterConfigs(results)) => results.into_iter().map(|one| one.result).collect(),
+        Ok(other) => vec![Err(unexpected(&other)); count],
+        Err(error) => vec![Err(error); count],
+    };
+    let mut decided: std::vec::IntoIter<_> = decided.into_iter();
+    let missing = || Err(ApiError::bare(ErrorCode::UnknownServerError));
+    let answer = |change: Result<ConfigChange, ApiError>| match change {
+        Ok(_) => decided.next().unwrap_or_else(missing),
+        Err(error) => Err(error),
+    };
+    changes.into_iter().map(answer).collect()
+}

@@ -1,0 +1,77 @@
+//! AlterPartitionReassignments: replicas move to other brokers, or such a move is taken back.
+
+use std::sync::Arc;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{
+    AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment,
+};
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::StrBytes;
+use protocol_codec::messages::alter_partition_reassignments::{
+    ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse, Request, Response,
+};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    if !broker.allows(context, Operation::Alter, Resource::Cluster) {
+        let error = denied(Resource::Cluster);
+        let refuse = |Reassignment { partition, .. }| PartitionResult {
+            partition,
+            result: Err(error.clone()),
+        };
+        let results = request.topics.iter().flat_map(reassignments).map(refuse).collect();
+        let responses = by_topic(&request.topics, results);
+        return refused(Response { responses, ..Default::default() }, error);
+    }
+    if request.topics.is_empty() {
+        return Response::default();
+    }
+    let allow_replication_factor_change = request.allow_replication_factor_change;
+    let command = Command::AlterPartitionReassignments(AlterPartitionReassignments {
+        reassignments: request.topics.iter().flat_map(reassignments).collect(),
+        allow_replication_factor_change,
+    });
+    let answer =
+        Response { allow_replication_factor_change, error_message: None, ..Default::default() };
+    match submit(broker, context, command).await {
+        Ok(Outcome::AlterPartitionReassignments(results)) => {
+            Response { responses: by_topic(&request.topics, results), ..answer }
+        }
+        Ok(other) => refused(answer, unexpected(&other)),
+        Err(error) => refused(answer, error),
+    }
+}
+
+fn reassignments(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
+    let name: Arc<str> = Arc::from(&*topic.name);
+    topic.partitions.iter().map(move |partition| Reassignment {
+        partition: PartitionRef { topic: name.clone(), partition_id: partition.partition_index },
+        replicas: partition.replicas.clone(),
+    })
+}
+
+/// The results, which are in the order of the request, as it groups them.
+fn by_topic(
+    topics: &[ReassignableTopic],
+    results: Vec<PartitionResult>,
+) -> Vec<ReassignableTopicResponse> {
+    let mut results = results.into_iter().map(|PartitionResult { partition, result }| {
+        let (error_code, error_message) = code_and_message(result);
+        let partition_index = partition.partition_id;
+        ReassignablePartitionResponse { partition_index, error_code, error_message }
+    });
+    let answer = |topic: &ReassignableTopic| ReassignableTopicResponse {
+        name: StrBytes::clone(&topic.name),
+        partitions: results.by_ref().take(topic.partitions.len()).collect(),
+    };
+    topics.iter().map(answer).collect()
+}
+
+fn refused(answer: Response, error: ApiError) -> Response {
+    let (error_code, error_message) = code_and_message(Err(error));
+    Response { error_code, error_message, ..answer }
+}

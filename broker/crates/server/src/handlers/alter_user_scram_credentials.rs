@@ -1,0 +1,117 @@
+//! AlterUserScramCredentials: users get, change and lose what they log in with.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_common::scram::{ScramKeys, ScramMechanism};
+use broker_config::SaslIdentity;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource, changes};
+use controller::command::{AlterUserScramCredentials, ScramDeletion, UserResult};
+use controller::image::security::ScramCredential;
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsResult, Request, Response, ScramCredentialUpsertion,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, submit, unexpected};
+
+const NODES_NEED_HIM: &str = "The nodes log in at each other as this user. Give him another \
+     password, or the nodes another user in their settings, before you delete him";
+
+pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+    let deletions = request.deletions.iter().map(|deletion| &deletion.name);
+    let users: BTreeSet<StrBytes> =
+        deletions.chain(request.upsertions.iter().map(|one| &one.name)).cloned().collect();
+    let mut kept = BTreeSet::new();
+    let changed = if broker.allows(context, Operation::Alter, Resource::Cluster) {
+        kept = keep_nodes(broker, &mut request);
+        change(broker, context, request).await
+    } else {
+        Err(ApiError::bare(Resource::Cluster.denied()))
+    };
+    let kept = kept.into_iter().map(|user| {
+        result(user, Err(ApiError::new(ErrorCode::UnacceptableCredential, NODES_NEED_HIM)))
+    });
+    let results = match changed {
+        Ok(results) => {
+            results.into_iter().map(|one| result(&*one.user, one.result)).chain(kept).collect()
+        }
+        Err(error) => users.into_iter().map(|user| result(user, Err(error.clone()))).collect(),
+    };
+    Response { results, ..Response::default() }
+}
+
+/// Takes out of the request the users that it would delete and by which the nodes of this cluster log in at each
+/// other. Without them no two nodes would speak any more, and nobody could undo it.
+fn keep_nodes(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
+    let (config, image, id) = (broker.config(), broker.image(), broker.node_id());
+    let is_alone = image.brokers.iter().all(|other| other.id == id)
+        && image.voters.voters.iter().all(|other| other.node_id == id);
+    if is_alone {
+        return BTreeSet::new();
+    }
+    let is_of_nodes = |name: &str, mechanism| {
+        if image.scram.get(name, mechanism).is_none() {
+            return false;
+        }
+        let of_user = |node: &SaslIdentity| {
+            let used = ScramMechanism::of(node.mechanism).map(ScramMechanism::code);
+            node.user == name && used == Some(mechanism)
+        };
+        config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers).any(of_user)
+    };
+    let deletions = request.deletions.iter();
+    let kept = deletions.filter(|deletion| is_of_nodes(&deletion.name, deletion.mechanism));
+    let kept: BTreeSet<StrBytes> = kept.map(|deletion| deletion.name.clone()).collect();
+    request.deletions.retain(|deletion| !kept.contains(&deletion.name));
+    request.upsertions.retain(|upsertion| !kept.contains(&upsertion.name));
+    kept
+}
+
+async fn change(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Result<Vec<UserResult>, ApiError> {
+    let deletions = request.deletions.iter().map(|deletion| ScramDeletion {
+        user: Arc::from(&*deletion.name),
+        mechanism: deletion.mechanism,
+    });
+    let command = Command::AlterUserScramCredentials(AlterUserScramCredentials {
+        deletions: deletions.collect(),
+        upsertions: request.upsertions.into_iter().map(credential).collect(),
+    });
+    let before = broker.image();
+    match submit(broker, context, command).await? {
+        Outcome::AlterUserScramCredentials(results) => {
+            changes::log_revoked_tokens(context, &results, &before, &broker.image());
+            Ok(results)
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// The client has hashed the password; its keys are made here, so that it goes no further. One of a
+/// mechanism that does not exist has none, and is refused.
+fn credential(upsertion: ScramCredentialUpsertion) -> ScramCredential {
+    let ScramCredentialUpsertion { name, mechanism, iterations, salt, salted_password, .. } =
+        upsertion;
+    let (user, salt) = (Arc::from(&*name), salt.to_vec());
+    let known = ScramMechanism::from_code(mechanism);
+    let keys = known
+        .map(|known| ScramKeys::from_salted_password(known, &salted_password, salt.clone(), 0));
+    let (stored_key, server_key) =
+        keys.map(|keys| (keys.stored_key, keys.server_key)).unwrap_or_default();
+    ScramCredential { user, mechanism, salt, stored_key, server_key, iterations }
+}
+
+fn result(
+    user: impl Into<StrBytes>,
+    result: Result<(), ApiError>,
+) -> AlterUserScramCredentialsResult {
+    let (error_code, error_message) = code_and_message(result);
+    AlterUserScramCredentialsResult { user: user.into(), error_code, error_message }
+}

@@ -1,0 +1,34 @@
+//! ConsumerGroupDescribe: groups of KIP-848, with who has what and who is to get what.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use controller::image::features::GROUP_VERSION;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::consumer_group_describe::{DescribedGroup, Request, Response};
+
+use super::group_describe::{HIDDEN, describe, hide_topics, unsupported};
+use super::group_heartbeat::is_enabled;
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let Request { group_ids, include_authorized_operations } = request;
+    if !is_enabled(broker, GROUP_VERSION) {
+        return Response { groups: unsupported(group_ids), ..Default::default() };
+    }
+    let ask = async |ids| {
+        let mut groups = broker.groups().describe_consumer_groups(ids).await;
+        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        groups
+    };
+    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    Response { groups, ..Default::default() }
+}
+
+fn topics(group: &DescribedGroup) -> HashSet<&StrBytes> {
+    let assignments =
+        group.members.iter().flat_map(|one| [&one.assignment, &one.target_assignment]);
+    let assigned = assignments.flat_map(|one| &one.topic_partitions).map(|one| &one.topic_name);
+    let named = group.members.iter().flat_map(|member| &member.subscribed_topic_names);
+    assigned.chain(named).collect()
+}

@@ -1,0 +1,28 @@
+//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a group whose partitions the broker assigns (KIP-848).
+
+use broker_coordinator::group::order::Viewer;
+use broker_security::context::RequestContext;
+use controller::image::features::GROUP_VERSION;
+use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
+
+use super::group_heartbeat::{admit, admit_topics, client};
+use crate::broker::Broker;
+use crate::handlers::join_group::random_suffix;
+
+/// First version in which members make their ids themselves.
+const VERSION_OWN_MEMBER_ID: i16 = 1;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+    let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
+    let admitted = admit(broker, context, GROUP_VERSION, &request.group_id)
+        .and_then(|()| admit_topics(broker, context, topics));
+    if let Err(error) = admitted {
+        return Response { error_code: error.into(), ..Response::default() };
+    }
+    let is_new = request.member_epoch == 0 && request.member_id.is_empty();
+    if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
+        request.member_id = random_suffix();
+    }
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    groups.consumer_group_heartbeat(client(context), Viewer::new(context), request).await
+}

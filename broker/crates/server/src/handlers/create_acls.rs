@@ -1,0 +1,79 @@
+//! CreateAcls: each entry is taken or refused by itself.
+
+use std::sync::Arc;
+
+use broker_security::context::RequestContext;
+use broker_security::{CLUSTER_NAME, Operation, Resource, ResourceType};
+use controller::acl::AclBinding;
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let count = request.creations.len();
+    if let Err(error) = may_change_acls(broker, context) {
+        return response(vec![Err(error); count]);
+    }
+    let checked: Vec<Result<AclBinding, ApiError>> = request.creations.iter().map(acl).collect();
+    let good: Vec<AclBinding> = checked.iter().filter_map(|acl| acl.clone().ok()).collect();
+    let decided = match submit(broker, context, Command::CreateAcls { acls: good }).await {
+        Ok(Outcome::CreateAcls(results)) => results,
+        Ok(other) => vec![Err(unexpected(&other)); count],
+        Err(error) => vec![Err(error); count],
+    };
+    let mut decided = decided.into_iter();
+    let missing = || Err(ApiError::bare(ErrorCode::UnknownServerError));
+    let result = |acl: Result<AclBinding, ApiError>| {
+        acl.and_then(|_| decided.next().unwrap_or_else(missing))
+    };
+    response(checked.into_iter().map(result).collect())
+}
+
+/// Whether there are access control entries here, and this client may change them.
+///
+/// # Errors
+/// Kafka's answer if not.
+pub(super) fn may_change_acls(broker: &Broker, context: &RequestContext) -> Result<(), ApiError> {
+    if !broker.allows(context, Operation::Alter, Resource::Cluster) {
+        return Err(denied(Resource::Cluster));
+    }
+    if broker.config().authorizer.is_none() {
+        return Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured."));
+    }
+    Ok(())
+}
+
+fn acl(creation: &AclCreation) -> Result<AclBinding, ApiError> {
+    let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    let is_cluster = creation.resource_type == ResourceType::Cluster.code();
+    if is_cluster && *creation.resource_name != *CLUSTER_NAME {
+        return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
+    }
+    if creation.resource_name.is_empty() {
+        return invalid("Invalid empty resource name".to_owned());
+    }
+    let text = |text: &StrBytes| Arc::<str>::from(&**text);
+    Ok(AclBinding {
+        resource_type: creation.resource_type,
+        resource_name: text(&creation.resource_name),
+        pattern_type: creation.resource_pattern_type,
+        principal: text(&creation.principal),
+        host: text(&creation.host),
+        operation: creation.operation,
+        permission_type: creation.permission_type,
+    })
+}
+
+fn response(results: Vec<Result<(), ApiError>>) -> Response {
+    let result = |result: Result<(), ApiError>| {
+        // Kafka's message for what went well is there, and empty.
+        let is_made = result.is_ok();
+        let (error_code, error_message) = code_and_message(result);
+        let error_message = error_message.or(is_made.then(StrBytes::default));
+        AclCreationResult { error_code, error_message }
+    };
+    Response { results: results.into_iter().map(result).collect(), ..Response::default() }
+}

@@ -1,0 +1,144 @@
+//! CreateDelegationToken: who has logged in gets a secret that others can log in with as him, for a while.
+
+use std::sync::Arc;
+
+use broker_common::logging::repeats;
+use broker_common::logging::repeats::Client;
+use broker_common::principal::Principal;
+use broker_security::context::{ConnectionInfo, RequestContext};
+use broker_security::delegation_tokens::TokenSecret;
+use broker_security::sasl::Credential;
+use broker_security::{Operation, Resource};
+use controller::command::{CreateDelegationToken, RequesterCredential};
+use controller::image::security::DelegationToken;
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::create_delegation_token::{Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::delegation_tokens::{may_ask, no_time};
+use crate::handlers::submit::{submit, unexpected};
+
+/// The version that began to say who has asked for a token.
+const NAMES_REQUESTER: i16 = 3;
+
+/// The largest accounted size of one token. It allows about 500 renewers with short names.
+const TOKEN_BYTES_MAX: usize = 32 << 10;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let requester = context.connection.principal();
+    let owner = match request.owner_principal_name.as_deref() {
+        None | Some("") => requester.clone(),
+        Some(name) => Principal {
+            kind: request.owner_principal_type.as_deref().unwrap_or_default().into(),
+            name: name.into(),
+        },
+    };
+    let created = create(broker, context, &request, &owner).await;
+    let mut said = Response {
+        principal_type: StrBytes::from(&*owner.kind),
+        principal_name: StrBytes::from(&*owner.name),
+        ..Response::default()
+    };
+    if context.api_version >= NAMES_REQUESTER {
+        said.token_requester_principal_type = StrBytes::from(&*requester.kind);
+        said.token_requester_principal_name = StrBytes::from(&*requester.name);
+    }
+    match created {
+        Ok((token, hmac)) => Response {
+            issue_timestamp_ms: token.issue_timestamp_ms,
+            expiry_timestamp_ms: token.expiration_timestamp_ms,
+            max_timestamp_ms: token.max_timestamp_ms,
+            token_id: StrBytes::from(&*token.token_id),
+            hmac: hmac.into(),
+            ..said
+        },
+        Err(error) => Response {
+            error_code: error.code.into(),
+            issue_timestamp_ms: no_time(error.code),
+            expiry_timestamp_ms: no_time(error.code),
+            max_timestamp_ms: no_time(error.code),
+            ..said
+        },
+    }
+}
+
+/// The token and its secret.
+async fn create(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &Request,
+    owner: &Principal,
+) -> Result<(DelegationToken, Vec<u8>), ApiError> {
+    let refused = |code| Err(ApiError::bare(code));
+    let requester = context.connection.principal();
+    let Some(requester_credential) = requester_credential(&context.connection) else {
+        return refused(ErrorCode::DelegationTokenRequestNotAllowed);
+    };
+    let owner_text = owner.to_string();
+    let user = Resource::User(&owner_text);
+    if owner != requester && !broker.allows(context, Operation::CreateTokens, user) {
+        return refused(ErrorCode::DelegationTokenAuthorizationFailed);
+    }
+    if request.renewers.iter().any(|renewer| *renewer.principal_type != *Principal::USER) {
+        return refused(ErrorCode::InvalidPrincipalType);
+    }
+    let config = broker.config();
+    let Some(secret) = TokenSecret::of(&config) else {
+        return refused(ErrorCode::DelegationTokenAuthDisabled);
+    };
+    let max_lifetime_ms = config.sasl.delegation_tokens.max_lifetime_ms;
+    let expiry_time_ms = config.sasl.delegation_tokens.expiry_time_ms;
+    drop(config);
+    let renewers = request.renewers.iter().map(|renewer| &*renewer.principal_name);
+    let bytes = DelegationToken::size_of(renewers.chain([&*owner_text, &*requester.name]));
+    if bytes > TOKEN_BYTES_MAX {
+        let message = format!(
+            "The token would take {bytes} bytes, but the limit is {TOKEN_BYTES_MAX}. Name fewer or shorter renewers."
+        );
+        return Err(log_rejection(context, ApiError::new(ErrorCode::PolicyViolation, message)));
+    }
+    let wanted = Some(request.max_lifetime_ms).filter(|wanted| *wanted > 0);
+    let renewers = request.renewers.iter().map(|renewer| &renewer.principal_name);
+    let renewers = renewers.map(|name| Arc::from(Principal::user(name).to_string()));
+    let command = Command::CreateDelegationToken(CreateDelegationToken {
+        owner: owner_text.into(),
+        requester: requester.to_string().into(),
+        renewers: renewers.collect(),
+        max_lifetime_ms: wanted.unwrap_or(max_lifetime_ms).min(max_lifetime_ms),
+        expiry_time_ms,
+        requester_credential,
+    });
+    match submit(broker, context, command).await? {
+        Outcome::CreateDelegationToken(token) => {
+            let hmac = secret.hmac(&token.token_id);
+            Ok((token, hmac))
+        }
+        Outcome::DelegationTokenRejected(error) => Err(log_rejection(context, error)),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns how the client authenticated, or `None` if it may not create tokens.
+fn requester_credential(connection: &ConnectionInfo) -> Option<RequesterCredential> {
+    if !may_ask(connection) {
+        return None;
+    }
+    let Some(exchange) = connection.exchange() else { return Some(RequesterCredential::External) };
+    match exchange.lock().credential()? {
+        Credential::Scram { mechanism, .. } => Some(RequesterCredential::Scram(*mechanism)),
+        Credential::Configured { .. } => Some(RequesterCredential::Jaas),
+        Credential::Bearer => Some(RequesterCredential::External),
+        Credential::DelegationToken { .. } => None,
+    }
+}
+
+/// Logs the reason for `error`, because the response has no field for a message.
+fn log_rejection(context: &RequestContext, error: ApiError) -> ApiError {
+    let principal = context.connection.principal();
+    let client = Client { principal: principal.clone(), host: context.connection.peer.ip() };
+    repeats::about(client, || {
+        tracing::warn!("Rejected a CreateDelegationToken request of {principal}: {error}");
+    });
+    error
+}

@@ -1,0 +1,163 @@
+//! CreateTopics: checks what only this request can get wrong, and has the controller decide the rest.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use broker_config::BrokerConfig;
+use broker_config::describe;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::create_topics::{
+    CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{submit_charged, unexpected};
+
+/// From this version on clients know the error for an exhausted quota (KIP-599).
+const REFUSED_FROM: i16 = 6;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    create(broker, context, REFUSED_FROM, request).await
+}
+
+/// Creates topics for the client. From version `refused_from` of the client's request, an exhausted mutation quota
+/// rejects them. Before that version they are created, and the caller must throttle the client.
+pub(super) async fn create(
+    broker: &Broker,
+    context: &RequestContext,
+    refused_from: i16,
+    request: Request,
+) -> Response {
+    let config = Arc::clone(&broker.config());
+    let (once, twice) = split_repeated(request.topics);
+    let may_create_all = broker.shows(context, Operation::Create, Resource::Cluster);
+    let may_create = |topic: &CreatableTopic| {
+        let resource = Resource::Topic(&topic.name);
+        // Nobody creates that one, and everybody is told why.
+        *topic.name == *CLUSTER_METADATA_TOPIC
+            || may_create_all
+            || broker.allows(context, Operation::Create, resource)
+    };
+    let (once, denied): (Vec<_>, Vec<_>) = once.into_iter().partition(may_create);
+    let command = CreateTopics {
+        topics: once.iter().map(new_topic).collect(),
+        validate_only: request.validate_only,
+        default_num_partitions: config.topics.num_partitions,
+        default_replication_factor: config.topics.default_replication_factor,
+    };
+    let command = Command::CreateTopics(command);
+    let (outcome, throttle_time_ms) = submit_charged(broker, context, refused_from, command).await;
+    let results = match outcome {
+        Ok(Outcome::CreateTopics(results)) => results,
+        Ok(other) => all(&once, &unexpected(&other)),
+        Err(error) => all(&once, &error),
+    };
+    let mut topics: Vec<_> = results.into_iter().map(|result| answer(&config, result)).collect();
+    for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        if !broker.shows(context, Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+            hide_configs(topic);
+        }
+    }
+    topics.extend(denied.into_iter().map(|topic| {
+        let code = Resource::Topic(&topic.name).denied();
+        failure(topic.name, ApiError::new(code, "Authorization failed."))
+    }));
+    let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+    topics.extend(twice.into_iter().map(|name| failure(name, repeated.clone())));
+    Response { topics, throttle_time_ms }
+}
+
+/// The topics that are named once, and the names that are not.
+fn split_repeated(topics: Vec<CreatableTopic>) -> (Vec<CreatableTopic>, Vec<StrBytes>) {
+    let mut counts: HashMap<StrBytes, usize> = HashMap::new();
+    for topic in &topics {
+        *counts.entry(topic.name.clone()).or_default() += 1;
+    }
+    let once = topics.into_iter().filter(|topic| counts.get(&topic.name) == Some(&1)).collect();
+    counts.retain(|_, count| *count > 1);
+    (once, counts.into_keys().collect())
+}
+
+fn new_topic(topic: &CreatableTopic) -> NewTopic {
+    let text = |text: &StrBytes| Arc::<str>::from(&**text);
+    NewTopic {
+        name: text(&topic.name),
+        num_partitions: topic.num_partitions,
+        replication_factor: topic.replication_factor,
+        assignments: topic
+            .assignments
+            .iter()
+            .map(|assigned| (assigned.partition_index, assigned.broker_ids.clone()))
+            .collect(),
+        configs: topic
+            .configs
+            .iter()
+            .map(|config| (text(&config.name), config.value.as_ref().map(text)))
+            .collect(),
+    }
+}
+
+fn all(topics: &[CreatableTopic], error: &ApiError) -> Vec<CreateTopicResult> {
+    let failed = |topic: &CreatableTopic| CreateTopicResult {
+        name: Arc::from(&*topic.name),
+        result: Err(error.clone()),
+    };
+    topics.iter().map(failed).collect()
+}
+
+fn answer(config: &BrokerConfig, result: CreateTopicResult) -> CreatableTopicResult {
+    let name = StrBytes::from(&*result.name);
+    match result.result {
+        Ok(created) => CreatableTopicResult {
+            name,
+            topic_id: created.topic_id,
+            num_partitions: created.num_partitions,
+            replication_factor: created.replication_factor,
+            configs: Some(configs(config, &created)),
+            error_message: None,
+            ..Default::default()
+        },
+        Err(error) => failure(name, error),
+    }
+}
+
+/// The client may create the topic, and not see what came of its configs.
+fn hide_configs(topic: &mut CreatableTopicResult) {
+    topic.topic_config_error_code = Resource::Topic(&topic.name).denied().into();
+    topic.num_partitions = -1;
+    topic.replication_factor = -1;
+    topic.configs = Some(Vec::new());
+}
+
+fn failure(name: StrBytes, error: ApiError) -> CreatableTopicResult {
+    CreatableTopicResult {
+        name,
+        error_code: error.code.into(),
+        error_message: error.message.map(StrBytes::from),
+        configs: Some(Vec::new()),
+        ..Default::default()
+    }
+}
+
+/// All configs of the new topic, so that a client need not ask for them (KIP-525); what was given
+/// with it as it was written, such as `TRUE`.
+fn configs(config: &BrokerConfig, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
+    let overrides: BTreeMap<&str, &str> =
+        created.configs.iter().map(|(name, value)| (&**name, &**value)).collect();
+    let entry = |entry: describe::ConfigEntry| CreatableTopicConfigs {
+        value: match overrides.get(&*entry.name) {
+            Some(written) => Some(StrBytes::from(*written)),
+            None => entry.value.map(StrBytes::from),
+        },
+        name: StrBytes::from(entry.name),
+        read_only: entry.is_read_only,
+        config_source: entry.source.wire_id(),
+        is_sensitive: entry.is_sensitive,
+    };
+    describe::topic(config, &overrides).into_iter().map(entry).collect()
+}

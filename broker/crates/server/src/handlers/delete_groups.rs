@@ -1,0 +1,47 @@
+//! DeleteGroups: groups without members go, with their offsets.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::delete_groups::{DeletableGroupResult, Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::share::deletion;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let mut named = HashSet::new();
+    let once = request.groups_names.into_iter().filter(|group_id| named.insert(group_id.clone()));
+    let may_go = |id: &StrBytes| broker.allows(context, Operation::Delete, Resource::Group(id));
+    let (named, denied): (Vec<_>, Vec<_>) = once.partition(may_go);
+    let mut deletable = Vec::with_capacity(named.len());
+    let mut errors = Vec::new();
+    for group_id in named {
+        match forget_shares(broker, &group_id).await {
+            Ok(()) => deletable.push(group_id),
+            Err(error) => errors.push((group_id, error)),
+        }
+    }
+    let mut results = broker.groups().delete_groups(deletable).await;
+    errors.extend(denied.into_iter().map(|id| {
+        let error = Resource::Group(&id).denied();
+        (id, error)
+    }));
+    results.extend(errors.into_iter().map(|(group_id, error)| DeletableGroupResult {
+        group_id,
+        error_code: error.into(),
+        ..Default::default()
+    }));
+    Response { results, ..Default::default() }
+}
+
+/// What share coordinators know of a group goes before the group does: who comes back under its name would be refused
+/// as an older one. Of a group of another kind, or with members, nothing goes.
+async fn forget_shares(broker: &Broker, group_id: &StrBytes) -> Result<(), ErrorCode> {
+    let Ok((_, states)) = broker.groups().share_states(group_id, true).await else { return Ok(()) };
+    for topic_id in states.topics() {
+        deletion::delete(broker.share_context(), group_id, topic_id).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! DeleteRecords: moves the start of partitions up; what lies before it is gone (KIP-107).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult, Request,
+    Response,
+};
+use protocol_codec::{ErrorCode, Uuid};
+
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::handlers::absent::absent_by_name;
+use crate::handlers::by_topic::ByTopic;
+use crate::replication::Partition;
+use crate::replication::deletion::{Deletion, until_followed};
+
+/// Stands for the high watermark: everything that consumers can read goes.
+const TO_THE_END: i64 = -1;
+
+/// What an answer says where nothing was deleted.
+const NO_LOW_WATERMARK: i64 = -1;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    // Of a partition that is named twice the last offset counts, as in Kafka.
+    let mut offsets: HashMap<(&str, i32), i64> = HashMap::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            offsets.insert((&topic.name, partition.partition_index), partition.offset);
+        }
+    }
+    let mut results = Vec::new();
+    for topic in &request.topics {
+        let resource = Resource::Topic(&topic.name);
+        let is_allowed = broker.allows(context, Operation::Delete, resource);
+        for DeleteRecordsPartition { partition_index, .. } in &topic.partitions {
+            if let Some(offset) = offsets.remove(&(&*topic.name, *partition_index)) {
+                let deleted = if is_allowed {
+                    delete(broker, &topic.name, *partition_index, offset)
+                } else {
+                    Err(resource.denied())
+                };
+                results.push((&topic.name, *partition_index, deleted));
+            }
+        }
+    }
+    // The new starts are durable before they are answered.
+    broker.log_manager().checkpoint_log_start_offsets();
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let deletions = results.iter().filter_map(|(_, _, deleted)| deleted.as_ref().ok());
+    until_followed(&deletions.collect::<Vec<_>>(), timeout).await;
+
+    let mut answers = ByTopic::default();
+    for (name, partition_index, deleted) in &results {
+        let answer = answers.of(name, Uuid::ZERO, || DeleteRecordsTopicResult {
+            name: (*name).clone(),
+            partitions: Vec::new(),
+        });
+        let outcome = deleted.as_ref().map(Deletion::outcome);
+        let (low_watermark, error) = outcome.unwrap_or_else(|error| (NO_LOW_WATERMARK, *error));
+        answer.partitions.push(DeleteRecordsPartitionResult {
+            partition_index: *partition_index,
+            low_watermark,
+            error_code: error.into(),
+        });
+    }
+    Response { topics: answers.into_vec(), ..Default::default() }
+}
+
+fn delete(
+    broker: &Broker,
+    topic: &str,
+    partition_index: i32,
+    offset: i64,
+) -> Result<Deletion, ErrorCode> {
+    if super::produce::is_internal(topic) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    let partition = broker.replicas().partition(topic, partition_index);
+    let absent = || absent_by_name(&broker.image(), topic, partition_index);
+    delete_up_to(partition.ok_or_else(absent)?, offset)
+}
+
+fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<Deletion, ErrorCode> {
+    let (log, _) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    if !log.config().cleanup_policy.delete {
+        return Err(ErrorCode::PolicyViolation);
+    }
+    let offset = if offset == TO_THE_END { Partition::high_watermark(log) } else { offset };
+    if offset < 0 {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    log.delete_records_before(offset).map_err(|error| error.error_code())?;
+    Ok(Deletion::new(partition, offset))
+}

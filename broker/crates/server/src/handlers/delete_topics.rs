@@ -1,0 +1,106 @@
+//! DeleteTopics, by name and from version 6 on by id.
+
+use std::sync::Arc;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{DeleteTopicResult, TopicRef};
+use controller::state::UNKNOWN_ID;
+use controller::{ApiError, Command, Outcome};
+use protocol_codec::messages::delete_topics::{DeletableTopicResult, Request, Response};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, denied, submit_charged, unexpected};
+
+/// From this version on clients know the error for an exhausted quota (KIP-599).
+const REFUSED_FROM: i16 = 5;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let topics = topics(&request);
+    if !broker.config().topics.delete_topic_enable {
+        let disabled =
+            ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
+        return response(all(topics, &disabled));
+    }
+    let (topics, refused) = split_by_rights(broker, context, topics);
+    let command = Command::DeleteTopics { topics: topics.clone() };
+    let (outcome, throttle_time_ms) = submit_charged(broker, context, REFUSED_FROM, command).await;
+    let mut results = match outcome {
+        Ok(Outcome::DeleteTopics(results)) => results,
+        Ok(other) => all(topics, &unexpected(&other)),
+        Err(error) => all(topics, &error),
+    };
+    results.extend(refused);
+    Response { throttle_time_ms, ..response(results) }
+}
+
+/// The topics that the client may delete, and the answers for the others. Whether these are there, and
+/// which name belongs to an id, is said only to who may describe them.
+fn split_by_rights(
+    broker: &Broker,
+    context: &RequestContext,
+    topics: Vec<TopicRef>,
+) -> (Vec<TopicRef>, Vec<DeleteTopicResult>) {
+    if broker.shows(context, Operation::Delete, Resource::Cluster) {
+        return (topics, Vec::new());
+    }
+    // What is not known here yet by its id has no name to ask the authorizer for.
+    let image = broker.image();
+    let (mut allowed, mut refused) = (Vec::with_capacity(topics.len()), Vec::new());
+    for topic in topics {
+        let by_id = topic.name.is_none() && !topic.id.is_zero();
+        let found = image.topics.by_id(&topic.id).filter(|_| by_id);
+        let name = topic.name.clone().or_else(|| found.map(|found| found.name.clone()));
+        let error = match &name {
+            Some(name) => {
+                let resource = Resource::Topic(name);
+                let is_seen = broker.allows(context, Operation::Describe, resource);
+                let may_go = broker.allows(context, Operation::Delete, resource);
+                (!is_seen || !may_go).then(|| (denied(resource), is_seen))
+            }
+            None => by_id.then(|| (ApiError::new(ErrorCode::UnknownTopicId, UNKNOWN_ID), false)),
+        };
+        match error {
+            None => allowed.push(topic),
+            Some((error, is_seen)) => refused.push(DeleteTopicResult {
+                name: name.filter(|_| is_seen || !by_id),
+                topic_id: topic.id,
+                result: Err(error),
+            }),
+        }
+    }
+    (allowed, refused)
+}
+
+fn topics(request: &Request) -> Vec<TopicRef> {
+    let text = |text: &StrBytes| Arc::<str>::from(&**text);
+    let by_name = |name| TopicRef { name: Some(text(name)), id: Uuid::ZERO };
+    let named = request.topic_names.iter().map(by_name);
+    let states = request.topics.iter();
+    let states =
+        states.map(|topic| TopicRef { name: topic.name.as_ref().map(text), id: topic.topic_id });
+    named.chain(states).collect()
+}
+
+fn all(topics: Vec<TopicRef>, error: &ApiError) -> Vec<DeleteTopicResult> {
+    let failed = |topic: TopicRef| DeleteTopicResult {
+        name: topic.name,
+        topic_id: topic.id,
+        result: Err(error.clone()),
+    };
+    topics.into_iter().map(failed).collect()
+}
+
+fn response(results: Vec<DeleteTopicResult>) -> Response {
+    let result = |result: DeleteTopicResult| {
+        let (error_code, error_message) = code_and_message(result.result);
+        DeletableTopicResult {
+            name: result.name.map(|name| StrBytes::from(&*name)),
+            topic_id: result.topic_id,
+            error_code,
+            error_message,
+        }
+    };
+    Response { responses: results.into_iter().map(result).collect(), ..Default::default() }
+}

@@ -1,0 +1,113 @@
+//! DescribeCluster: the brokers or, asked by the listener of the controllers, these; who of them is the
+//! active one; the cluster's id.
+
+use std::collections::BTreeSet;
+
+use broker_common::address::Address;
+use broker_security::context::{ListenerKind, RequestContext};
+use controller::MetadataImage;
+use controller::image::brokers::BrokerRegistration;
+use protocol_codec::codes::endpoint;
+use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::authorized_operations;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let kind = context.connection.kind;
+    if let Some(refusal) = refusal(kind, request.endpoint_type) {
+        return refusal;
+    }
+    let image = broker.image();
+    let (brokers, controller_id) = match kind {
+        ListenerKind::Broker => {
+            let brokers = brokers(&image, context, request.include_fenced_brokers);
+            (brokers, broker.controller_id(&image))
+        }
+        ListenerKind::Controller => {
+            (controllers(broker, &image), broker.controller().leader().unwrap_or(-1))
+        }
+    };
+    // The smallest number says that they were not asked for.
+    let cluster_authorized_operations = if request.include_cluster_authorized_operations {
+        authorized_operations::of_cluster(broker, context)
+    } else {
+        i32::MIN
+    };
+    Response {
+        endpoint_type: endpoint_type(kind),
+        cluster_id: StrBytes::from(image.cluster_id.as_deref().unwrap_or_default()),
+        controller_id,
+        brokers,
+        cluster_authorized_operations,
+        ..Default::default()
+    }
+}
+
+fn endpoint_type(kind: ListenerKind) -> i8 {
+    match kind {
+        ListenerKind::Broker => endpoint::BROKER,
+        ListenerKind::Controller => endpoint::CONTROLLER,
+    }
+}
+
+/// Each listener knows one kind.
+fn refusal(kind: ListenerKind, asked: i8) -> Option<Response> {
+    let here = endpoint_type(kind);
+    let name =
+        |endpoint_type| if endpoint_type == endpoint::BROKER { "BROKER" } else { "CONTROLLER" };
+    let (code, message) = match asked {
+        _ if asked == here => return None,
+        endpoint::BROKER | endpoint::CONTROLLER => {
+            let message = format!(
+                "The request was sent to an endpoint of type {}, but we wanted an endpoint of type {}",
+                name(here),
+                name(asked)
+            );
+            (ErrorCode::MismatchedEndpointType, message)
+        }
+        other => (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")),
+    };
+    Some(Response {
+        error_code: code.into(),
+        error_message: Some(StrBytes::from(message)),
+        ..Default::default()
+    })
+}
+
+fn brokers(
+    image: &MetadataImage,
+    context: &RequestContext,
+    with_fenced: bool,
+) -> Vec<DescribeClusterBroker> {
+    let listener = &context.connection.listener;
+    let shown = image.brokers.iter().filter(|one| !one.fenced || with_fenced);
+    shown.filter_map(|one| describe(one, listener)).collect()
+}
+
+fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClusterBroker> {
+    let endpoint = broker.endpoint(listener)?;
+    Some(DescribeClusterBroker {
+        broker_id: broker.id,
+        host: StrBytes::from(&*endpoint.host),
+        port: i32::from(endpoint.port),
+        rack: broker.rack.as_deref().map(StrBytes::from),
+        is_fenced: broker.fenced,
+    })
+}
+
+/// Where each member of the quorum says that it is.
+fn controllers(broker: &Broker, image: &MetadataImage) -> Vec<DescribeClusterBroker> {
+    let members: BTreeSet<i32> = image.voters.members().map(|member| member.node_id).collect();
+    let described = members.into_iter().filter_map(|node_id| {
+        let Address { host, port } = broker.controller_address(image, node_id)?;
+        Some(DescribeClusterBroker {
+            broker_id: node_id,
+            host: StrBytes::from(&*host),
+            port: i32::from(port),
+            ..Default::default()
+        })
+    });
+    described.collect()
+}

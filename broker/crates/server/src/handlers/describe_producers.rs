@@ -1,0 +1,97 @@
+//! DescribeProducers: the producers that a replica of a partition remembers (KIP-664).
+//!
+//! Followers respond too, so that `kafka-transactions.sh describe-producers --broker-id` can compare replicas.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::state::topic_name;
+use controller::{ApiError, MetadataImage};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_producers::{
+    PartitionResponse, ProducerState, Request, Response, TopicRequest, TopicResponse,
+};
+use storage::log::producer_state::ProducerStateEntry;
+
+use crate::broker::Broker;
+use crate::error_mapping::{NOT_HOSTED, ToErrorCode};
+use crate::handlers::absent::absent_by_name;
+use crate::handlers::submit::{code_and_message, denied};
+use crate::replication::Lookup;
+use crate::replication::replica_manager::Topics;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let (image, replicas) = (broker.image(), broker.replicas().topics());
+    // A few bytes ask for thousands of producers: each partition is described once.
+    let mut told = HashSet::new();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for TopicRequest { name, partition_indexes } in &request.topics {
+        let new = partition_indexes.iter().filter(|partition| told.insert((name, **partition)));
+        let refusal = refusal(broker, context, name);
+        let describe = |partition: &i32| match &refusal {
+            Some(error) => failed(*partition, error.clone()),
+            None => describe(&image, &replicas, name, *partition),
+        };
+        let partitions: Vec<_> = new.map(describe).collect();
+        if !partitions.is_empty() {
+            topics.push(TopicResponse { name: name.clone(), partitions });
+        }
+    }
+    Response { topics, ..Default::default() }
+}
+
+/// What is wrong with a whole topic.
+fn refusal(broker: &Broker, context: &RequestContext, topic: &str) -> Option<ApiError> {
+    if let Some(reason) = topic_name::invalid_reason(topic) {
+        return Some(ApiError::new(ErrorCode::InvalidTopicException, reason));
+    }
+    let resource = Resource::Topic(topic);
+    (!broker.allows(context, Operation::Read, resource)).then(|| denied(resource))
+}
+
+fn describe(
+    image: &MetadataImage,
+    replicas: &Topics,
+    topic: &str,
+    partition_index: i32,
+) -> PartitionResponse {
+    let partition = match replicas.partition(topic, partition_index) {
+        Lookup::Here(partition) => partition,
+        Lookup::UnknownTopic if image.topics.by_name(topic).is_none() => {
+            let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, NOT_HOSTED);
+            return failed(partition_index, error);
+        }
+        Lookup::NotHere | Lookup::UnknownTopic => {
+            let error = absent_by_name(image, topic, partition_index);
+            return failed(partition_index, ApiError::bare(error));
+        }
+    };
+    match partition.any_log(-1) {
+        // Reading the producers would block on the hung disk.
+        Ok((log, _)) if log.is_blocked() => {
+            failed(partition_index, ApiError::bare(ErrorCode::NotLeaderOrFollower))
+        }
+        Ok((log, _)) => {
+            let active_producers = log.active_producers().iter().map(producer).collect();
+            PartitionResponse { partition_index, active_producers, ..Default::default() }
+        }
+        Err(error) => failed(partition_index, ApiError::bare(error.error_code())),
+    }
+}
+
+fn failed(partition_index: i32, error: ApiError) -> PartitionResponse {
+    let (error_code, error_message) = code_and_message(Err(error));
+    PartitionResponse { partition_index, error_code, error_message, ..Default::default() }
+}
+
+fn producer(entry: &ProducerStateEntry) -> ProducerState {
+    ProducerState {
+        producer_id: entry.producer_id(),
+        producer_epoch: i32::from(entry.producer_epoch()),
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp(),
+        coordinator_epoch: entry.coordinator_epoch(),
+        current_txn_start_offset: entry.current_txn_first_offset().unwrap_or(-1),
+    }
+}

@@ -1,0 +1,110 @@
+//! DescribeQuorum: who leads the metadata quorum and how far each voter is.
+
+use broker_common::address::Address;
+use broker_security::context::RequestContext;
+use controller::QuorumStatus;
+use protocol_codec::messages::describe_quorum::{
+    Listener, Node, ReplicaState, Request, RequestTopicData, Response, ResponsePartitionData,
+    ResponseTopicData,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::error_mapping::NOT_HOSTED;
+
+/// The one topic and partition that the quorum replicates.
+const TOPIC: &str = "__cluster_metadata";
+const PARTITION: i32 = 0;
+
+/// The first version that tells the directories of the members apart, and says where they are.
+const DIRECTORIES_SINCE: i16 = 2;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let mut status = broker.controller().describe_quorum().await;
+    if context.api_version < DIRECTORIES_SINCE {
+        let members = status.voters.iter_mut().chain(&mut status.observers);
+        members.for_each(|member| member.directory_id = Uuid::ZERO);
+    }
+    let asked = |topic: &RequestTopicData| answer(topic, &status, broker.clock().wall_ms());
+    let topics: Vec<_> = request.topics.iter().map(asked).collect();
+    let served = request.topics.iter().any(is_metadata);
+    let nodes = if served && context.api_version >= DIRECTORIES_SINCE {
+        nodes(broker, &status, &context.connection.listener)
+    } else {
+        Vec::new()
+    };
+    Response { topics, nodes, ..Default::default() }
+}
+
+fn is_metadata(topic: &RequestTopicData) -> bool {
+    *topic.topic_name == *TOPIC
+        && topic.partitions.iter().all(|one| one.partition_index == PARTITION)
+}
+
+fn answer(topic: &RequestTopicData, status: &QuorumStatus, now_ms: i64) -> ResponseTopicData {
+    let known = *topic.topic_name == *TOPIC;
+    let partition = |index: i32| {
+        if known && index == PARTITION { state(status, now_ms) } else { unknown(index) }
+    };
+    ResponseTopicData {
+        topic_name: topic.topic_name.clone(),
+        partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
+    }
+}
+
+fn unknown(partition_index: i32) -> ResponsePartitionData {
+    ResponsePartitionData {
+        partition_index,
+        error_code: ErrorCode::UnknownTopicOrPartition.into(),
+        error_message: Some(StrBytes::from_static(NOT_HOSTED)),
+        ..Default::default()
+    }
+}
+
+fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
+    let replica = |member: &controller::VoterStatus| {
+        let seen = member.silent_ms.map_or(-1, |silent_ms| now_ms - silent_ms);
+        let log_end_offset = member.log_end_offset.unwrap_or(-1);
+        ReplicaState {
+            replica_id: member.node_id,
+            replica_directory_id: member.directory_id,
+            log_end_offset,
+            last_fetch_timestamp: seen,
+            // When one that lags had everything is not kept.
+            last_caught_up_timestamp: if log_end_offset >= status.high_watermark {
+                seen
+            } else {
+                -1
+            },
+        }
+    };
+    ResponsePartitionData {
+        partition_index: PARTITION,
+        leader_id: status.leader.unwrap_or(-1),
+        leader_epoch: status.leader_epoch,
+        high_watermark: status.high_watermark,
+        current_voters: status.voters.iter().map(replica).collect(),
+        observers: status.observers.iter().map(replica).collect(),
+        ..Default::default()
+    }
+}
+
+/// Where the voters can be reached: by their listeners for the quorum. One that has none is alone, and is
+/// reached by the listener the question came by.
+fn nodes(broker: &Broker, status: &QuorumStatus, listener: &str) -> Vec<Node> {
+    let (image, config) = (broker.image(), broker.config());
+    let quorum_listener = config.listeners.controller.first().map(|endpoint| &*endpoint.name);
+    let node = |voter: &controller::VoterStatus| {
+        let (name, host, port) = match broker.controller_address(&image, voter.node_id) {
+            Some(Address { host, port }) => (quorum_listener.unwrap_or("CONTROLLER"), host, port),
+            None => {
+                let endpoint = image.brokers.get(voter.node_id)?.endpoint(listener)?;
+                (listener, endpoint.host.clone(), endpoint.port)
+            }
+        };
+        let listeners =
+            vec![Listener { name: StrBytes::from(name), host: StrBytes::from(&*host), port }];
+        Some(Node { node_id: voter.node_id, listeners })
+    };
+    status.voters.iter().filter_map(node).collect()
+}

@@ -1,0 +1,133 @@
+//! DescribeShareGroupOffsets: where share groups are in partitions, and how many records they have before them.
+
+use broker_coordinator::group::share::states::StatesError;
+use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::state::NO_OFFSET;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequestGroup as AskedGroup, DescribeShareGroupOffsetsRequestTopic,
+    DescribeShareGroupOffsetsResponseGroup as Group,
+    DescribeShareGroupOffsetsResponsePartition as Partition,
+    DescribeShareGroupOffsetsResponseTopic as Topic, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::share_partition::check_group_access;
+use crate::broker::Broker;
+use crate::error_mapping::default_message;
+use crate::share::ends::log_end;
+use crate::share::persister;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let mut groups = Vec::with_capacity(request.groups.len());
+    for asked in request.groups {
+        let group_id = asked.group_id.clone();
+        let described = describe(broker, context, asked).await;
+        groups.push(match described {
+            Ok(topics) => Group { group_id, topics, ..Default::default() },
+            Err(error) => Group {
+                group_id,
+                error_code: error.into(),
+                error_message: default_message(error),
+                ..Default::default()
+            },
+        });
+    }
+    Response { groups, ..Default::default() }
+}
+
+async fn describe(
+    broker: &Broker,
+    context: &RequestContext,
+    asked: AskedGroup,
+) -> Result<Vec<Topic>, ErrorCode> {
+    let group = &asked.group_id;
+    check_group_access(broker, context, Operation::Describe, group)?;
+    let is_all = asked.topics.is_none();
+    let topics = match asked.topics {
+        // As in Kafka, any broker describes named topics: that does not involve the group coordinator.
+        Some(topics) => topics,
+        None => initialized_topics(broker, group).await?,
+    };
+    let mut described = Vec::with_capacity(topics.len());
+    for DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } in topics {
+        let topic = Resource::Topic(&topic_name);
+        let image = broker.image();
+        let known = image.topics.by_name(&topic_name);
+        if is_all && (known.is_none() || !broker.shows(context, Operation::Describe, topic)) {
+            continue;
+        }
+        let error = (!broker.allows(context, Operation::Describe, topic)).then(|| topic.denied());
+        let topic_id = known.filter(|_| error.is_none()).map(|topic| topic.id).unwrap_or_default();
+        let mut told = Vec::with_capacity(partitions.len());
+        for partition in partitions {
+            told.push(match error {
+                Some(error) => refused(partition, error),
+                None => {
+                    let key = ShareKey::new(group, topic_id, partition);
+                    partition_of(broker, &topic_name, &key).await
+                }
+            });
+        }
+        described.push(Topic { topic_name, topic_id, partitions: told });
+    }
+    Ok(described)
+}
+
+/// Returns the partitions for which the group has state. A group that is not a share group has none.
+async fn initialized_topics(
+    broker: &Broker,
+    group: &StrBytes,
+) -> Result<Vec<DescribeShareGroupOffsetsRequestTopic>, ErrorCode> {
+    let states = match broker.groups().share_states(group, false).await {
+        Ok((_, states)) => states,
+        Err(StatesError::NotFound | StatesError::NotShareGroup) => return Ok(Vec::new()),
+        Err(StatesError::Other(code)) => return Err(code),
+    };
+    let topics = states.begun.into_values().map(|named| DescribeShareGroupOffsetsRequestTopic {
+        topic_name: named.name,
+        partitions: named.partitions.into_iter().collect(),
+    });
+    Ok(topics.collect())
+}
+
+async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Partition {
+    let summary = match persister::summarize(broker.share_context(), key).await {
+        Ok(summary) => summary,
+        // Where there is no such partition, the group has not begun either.
+        Err(refusal) if refusal.error == ErrorCode::UnknownTopicOrPartition => {
+            return Partition {
+                partition_index: key.partition,
+                start_offset: NO_OFFSET,
+                lag: -1,
+                ..Default::default()
+            };
+        }
+        Err(refusal) => return refused(key.partition, refusal.error),
+    };
+    // Without a start nobody knows what the group will read.
+    let end = match summary.start_offset {
+        NO_OFFSET => None,
+        _ => log_end(broker.share_context(), topic, key.partition).await,
+    };
+    let done = i64::from(summary.complete_count.max(0));
+    let lag = end.map_or(-1, |end| (end - summary.start_offset - done).max(0));
+    Partition {
+        partition_index: key.partition,
+        start_offset: summary.start_offset,
+        leader_epoch: summary.leader_epoch,
+        lag,
+        ..Default::default()
+    }
+}
+
+fn refused(partition_index: i32, error: ErrorCode) -> Partition {
+    Partition {
+        partition_index,
+        start_offset: NO_OFFSET,
+        error_code: error.into(),
+        error_message: default_message(error),
+        ..Default::default()
+    }
+}

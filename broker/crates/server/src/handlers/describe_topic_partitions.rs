@@ -1,0 +1,191 @@
+//! DescribeTopicPartitions: partitions in pages, with a cursor to the next one (KIP-966).
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::MetadataImage;
+use controller::image::topics::{PartitionRegistration, TopicImage};
+use protocol_codec::messages::describe_topic_partitions::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+    Request, Response, TopicRequest,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::authorized_operations;
+use crate::isolation;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    if !has_valid_cursor(&request) {
+        let invalid = |topic: TopicRequest| failed(topic.name, ErrorCode::InvalidRequest);
+        let topics = request.topics.into_iter().map(invalid).collect();
+        return Response { topics, ..Default::default() };
+    }
+    let image = broker.image();
+    let limit = broker.config().network.max_request_partition_size_limit;
+    let replicas = broker.replicas().topics();
+    let asked = usize::try_from(request.response_partition_limit).unwrap_or(1).max(1);
+    let mut page = Page { left: asked.min(limit), topics: Vec::new(), next: None };
+    let first = request.cursor.as_ref();
+    let wants_all = request.topics.is_empty();
+    let may_be_named = |name: &StrBytes| {
+        wants_all || broker.allows(context, Operation::Describe, Resource::Topic(name))
+    };
+    let (named, denied): (Vec<_>, Vec<_>) =
+        names(&image, &request).into_iter().partition(may_be_named);
+    for name in named {
+        // Of all there are only those are looked at that have room on the page.
+        if wants_all && !broker.shows(context, Operation::Describe, Resource::Topic(&name)) {
+            continue;
+        }
+        let from = first
+            .filter(|cursor| cursor.topic_name == name)
+            .map_or(0, |cursor| cursor.partition_index);
+        page.add(&image, name, from, &|topic, number, partition| LocalState {
+            node_id: broker.node_id(),
+            is_offline: replicas.is_offline(&topic.id, number),
+            is_leader_stale: isolation::is_leader_stale(broker, &topic.id, number, partition),
+        });
+        if page.next.is_some() {
+            break;
+        }
+    }
+    for topic in &mut page.topics {
+        let resource = Resource::Topic(topic.name.as_deref().unwrap_or_default());
+        topic.topic_authorized_operations = authorized_operations::of(broker, context, resource);
+    }
+    page.topics.extend(denied.into_iter().map(refused));
+    Response { topics: page.topics, next_cursor: page.next, ..Default::default() }
+}
+
+/// Returns false if the cursor has a negative partition, or a topic that the request's topic list omits.
+fn has_valid_cursor(request: &Request) -> bool {
+    request.cursor.as_ref().is_none_or(|cursor| {
+        let is_listed = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+        cursor.partition_index >= 0 && (is_listed || request.topics.is_empty())
+    })
+}
+
+/// The topics to describe in the order of their names, from the cursor on; all if none is named.
+fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
+    let mut names: Vec<StrBytes> = if request.topics.is_empty() {
+        image.topics.iter().map(|topic| StrBytes::from(&*topic.name)).collect()
+    } else {
+        request.topics.iter().map(|topic| topic.name.clone()).collect()
+    };
+    if let Some(cursor) = &request.cursor {
+        names.retain(|name| *name >= cursor.topic_name);
+    }
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+/// Nothing is said of the topic, not even that it is there.
+fn refused(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
+    let code = Resource::Topic(&name).denied();
+    failed(name, code)
+}
+
+fn failed(name: StrBytes, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
+        error_code: code.into(),
+        name: Some(name),
+        ..Default::default()
+    }
+}
+
+/// What this broker knows about a partition in addition to the metadata image.
+#[derive(Clone, Copy)]
+struct LocalState {
+    node_id: i32,
+    /// Whether this broker's replica is offline.
+    is_offline: bool,
+    /// See [`isolation::is_leader_stale`].
+    is_leader_stale: bool,
+}
+
+/// An answer while it is filled.
+struct Page {
+    /// Partitions that still have room.
+    left: usize,
+    topics: Vec<DescribeTopicPartitionsResponseTopic>,
+    next: Option<Cursor>,
+}
+
+impl Page {
+    fn add(
+        &mut self,
+        image: &MetadataImage,
+        name: StrBytes,
+        from: i32,
+        local: &dyn Fn(&TopicImage, i32, &PartitionRegistration) -> LocalState,
+    ) {
+        if self.left == 0 {
+            self.next = Some(Cursor { topic_name: name, partition_index: from });
+            return;
+        }
+        let Some(topic) = image.topics.by_name(&name) else {
+            self.topics.push(unknown(name));
+            return;
+        };
+        let rest = topic.numbered_partitions().filter(|(number, _)| *number >= from);
+        let partitions: Vec<_> = rest
+            .take(self.left)
+            .map(|(number, partition)| {
+                describe(image, number, partition, local(topic, number, partition))
+            })
+            .collect();
+        self.left -= partitions.len();
+        let end = partitions.last().map_or(from, |last| last.partition_index + 1);
+        self.topics.push(described(name.clone(), topic, partitions));
+        if end < topic.partition_count() {
+            self.next = Some(Cursor { topic_name: name, partition_index: end });
+        }
+    }
+}
+
+fn unknown(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
+    let code = match controller::state::topic_name::invalid_reason(&name) {
+        None => ErrorCode::UnknownTopicOrPartition,
+        Some(_) => ErrorCode::InvalidTopicException,
+    };
+    failed(name, code)
+}
+
+fn described(
+    name: StrBytes,
+    topic: &TopicImage,
+    partitions: Vec<DescribeTopicPartitionsResponsePartition>,
+) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
+        name: Some(name),
+        topic_id: topic.id,
+        is_internal: super::produce::is_internal(&topic.name),
+        partitions,
+        ..Default::default()
+    }
+}
+
+fn describe(
+    image: &MetadataImage,
+    number: i32,
+    partition: &PartitionRegistration,
+    local: LocalState,
+) -> DescribeTopicPartitionsResponsePartition {
+    let is_offline = |replica: i32| replica == local.node_id && local.is_offline;
+    let offline = |replica: &&i32| !image.brokers.is_active(**replica) || is_offline(**replica);
+    let leader =
+        if is_offline(partition.leader) || local.is_leader_stale { -1 } else { partition.leader };
+    let error = if leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
+    DescribeTopicPartitionsResponsePartition {
+        error_code: error.into(),
+        partition_index: number,
+        leader_id: leader,
+        leader_epoch: partition.leader_epoch,
+        replica_nodes: partition.replicas.clone(),
+        isr_nodes: partition.isr.clone(),
+        eligible_leader_replicas: Some(partition.eligible_leader_replicas.clone()),
+        last_known_elr: Some(partition.last_known_elr.clone()),
+        offline_replicas: partition.replicas.iter().filter(offline).copied().collect(),
+    }
+}

@@ -1,0 +1,33 @@
+//! DescribeTransactions: state and partitions of transactional ids (KIP-664).
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::StrBytes;
+use protocol_codec::messages::describe_transactions::{Request, Response, TransactionState};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    // A few bytes ask for thousands of partitions: each id is described once.
+    let mut named = HashSet::new();
+    let mut ids = request.transactional_ids;
+    ids.retain(|id| named.insert(id.clone()));
+    let sees =
+        |id: &StrBytes| broker.allows(context, Operation::Describe, Resource::TransactionalId(id));
+    let (ids, denied): (Vec<_>, Vec<_>) = ids.into_iter().partition(sees);
+    let mut transaction_states = broker.transactions().describe(ids).await;
+    for state in &mut transaction_states {
+        state.topics.retain(|topic| {
+            broker.shows(context, Operation::Describe, Resource::Topic(&topic.topic))
+        });
+    }
+    transaction_states.extend(denied.into_iter().map(refused));
+    Response { transaction_states, ..Default::default() }
+}
+
+fn refused(transactional_id: StrBytes) -> TransactionState {
+    let error_code = Resource::TransactionalId(&transactional_id).denied().into();
+    TransactionState { error_code, transactional_id, ..Default::default() }
+}

@@ -1,0 +1,83 @@
+//! DescribeUserScramCredentials: which mechanisms a user can log in with, and how often his password is
+//! hashed. Nothing that is made of the password leaves the cluster.
+
+use std::collections::BTreeMap;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::image::security::ScramImage;
+use protocol_codec::messages::describe_user_scram_credentials::{
+    CredentialInfo, DescribeUserScramCredentialsResult, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let users = request.users.unwrap_or_default();
+    if !broker.allows(context, Operation::Describe, Resource::Cluster) {
+        let error_code = Resource::Cluster.denied().into();
+        // Kafka does not say of whom each of them speaks.
+        let denied = DescribeUserScramCredentialsResult { error_code, ..Default::default() };
+        let results = vec![denied; users.len()];
+        return Response { error_code, results, ..Response::default() };
+    }
+    let image = broker.image();
+    let results = if users.is_empty() {
+        all(&image.scram)
+    } else {
+        let mut times = BTreeMap::<StrBytes, usize>::new();
+        for user in users {
+            *times.entry(user.name).or_default() += 1;
+        }
+        times.into_iter().map(|(user, times)| named(&image.scram, user, times)).collect()
+    };
+    Response { results, ..Response::default() }
+}
+
+fn all(scram: &ScramImage) -> Vec<DescribeUserScramCredentialsResult> {
+    let mut results: Vec<DescribeUserScramCredentialsResult> = Vec::new();
+    for credential in scram.iter() {
+        let info =
+            CredentialInfo { mechanism: credential.mechanism, iterations: credential.iterations };
+        match results.last_mut().filter(|result| *result.user == *credential.user) {
+            Some(result) => result.credential_infos.push(info),
+            None => results.push(DescribeUserScramCredentialsResult {
+                user: StrBytes::from(&*credential.user),
+                credential_infos: vec![info],
+                ..Default::default()
+            }),
+        }
+    }
+    results
+}
+
+/// What is known of a user whom the request names so many times.
+fn named(scram: &ScramImage, user: StrBytes, times: usize) -> DescribeUserScramCredentialsResult {
+    let refused = |code: ErrorCode, why: &str| DescribeUserScramCredentialsResult {
+        error_code: code.into(),
+        error_message: Some(StrBytes::from(format!("{why}{}", &*user))),
+        user: user.clone(),
+        ..Default::default()
+    };
+    if times > 1 {
+        return refused(
+            ErrorCode::DuplicateResource,
+            "Cannot describe SCRAM credentials for the same user twice in a single request: ",
+        );
+    }
+    let credential_infos: Vec<CredentialInfo> = scram
+        .of_user(&user)
+        .map(|credential| CredentialInfo {
+            mechanism: credential.mechanism,
+            iterations: credential.iterations,
+        })
+        .collect();
+    if credential_infos.is_empty() {
+        return refused(
+            ErrorCode::ResourceNotFound,
+            "Attempt to describe a user credential that does not exist: ",
+        );
+    }
+    DescribeUserScramCredentialsResult { user, credential_infos, ..Default::default() }
+}

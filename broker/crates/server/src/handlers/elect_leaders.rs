@@ -1,0 +1,112 @@
+//! ElectLeaders: leaders change because an operator asks for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::command::{ElectionType, PartitionRef, PartitionResult};
+use controller::{ApiError, Command, MetadataImage, Outcome};
+use protocol_codec::messages::elect_leaders::{
+    PartitionResult as PartitionAnswer, ReplicaElectionResult, Request, Response, TopicPartitions,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, submit, unexpected};
+
+/// The first version whose answer has an error of its own.
+const ERROR_CODE_SINCE: i16 = 1;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let topics = request.topic_partitions;
+    if topics.as_ref().is_some_and(Vec::is_empty) {
+        return Response::default();
+    }
+    let results = match elect(broker, context, request.election_type, topics.as_deref()).await {
+        Ok(results) => results,
+        Err(error) => return failed(context, topics.as_deref().unwrap_or_default(), &error),
+    };
+    let replica_election_results = match topics {
+        Some(topics) => as_asked(&topics, results),
+        None => of_all_topics(&broker.image(), results),
+    };
+    Response { replica_election_results, ..Default::default() }
+}
+
+async fn elect(
+    broker: &Broker,
+    context: &RequestContext,
+    election_type: i8,
+    topics: Option<&[TopicPartitions]>,
+) -> Result<Vec<PartitionResult>, ApiError> {
+    if !broker.allows(context, Operation::Alter, Resource::Cluster) {
+        return Err(ApiError::bare(Resource::Cluster.denied()));
+    }
+    let election = match election_type {
+        0 => ElectionType::Preferred,
+        1 => ElectionType::Unclean,
+        other => {
+            let message = format!("Unknown election type {other}");
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        }
+    };
+    let partitions = topics.map(|topics| topics.iter().flat_map(named).collect());
+    match submit(broker, context, Command::ElectLeaders { election, partitions }).await? {
+        Outcome::ElectLeaders(results) => Ok(results),
+        other => Err(unexpected(&other)),
+    }
+}
+
+fn named(topic: &TopicPartitions) -> impl Iterator<Item = PartitionRef> {
+    let name: Arc<str> = Arc::from(&*topic.topic);
+    let partition = move |id: &i32| PartitionRef { topic: name.clone(), partition_id: *id };
+    topic.partitions.iter().map(partition)
+}
+
+/// The results, which are in the order of the request, as it groups them.
+fn as_asked(
+    topics: &[TopicPartitions],
+    results: Vec<PartitionResult>,
+) -> Vec<ReplicaElectionResult> {
+    let mut results = results.into_iter().map(partition_answer);
+    let answer = |topic: &TopicPartitions| ReplicaElectionResult {
+        topic: StrBytes::clone(&topic.topic),
+        partition_result: results.by_ref().take(topic.partitions.len()).collect(),
+    };
+    topics.iter().map(answer).collect()
+}
+
+/// As in Kafka, topics that needed no election are named too.
+fn of_all_topics(
+    image: &MetadataImage,
+    results: Vec<PartitionResult>,
+) -> Vec<ReplicaElectionResult> {
+    let mut by_name: BTreeMap<Arc<str>, Vec<PartitionAnswer>> =
+        image.topics.iter().map(|topic| (topic.name.clone(), Vec::new())).collect();
+    for result in results {
+        by_name.entry(result.partition.topic.clone()).or_default().push(partition_answer(result));
+    }
+    let answer = |(name, partition_result): (Arc<str>, _)| ReplicaElectionResult {
+        topic: StrBytes::from(&*name),
+        partition_result,
+    };
+    by_name.into_iter().map(answer).collect()
+}
+
+fn partition_answer(PartitionResult { partition, result }: PartitionResult) -> PartitionAnswer {
+    let (error_code, error_message) = code_and_message(result);
+    PartitionAnswer { partition_id: partition.partition_id, error_code, error_message }
+}
+
+/// The same error for every partition, since the first version has no other place for it.
+fn failed(context: &RequestContext, topics: &[TopicPartitions], error: &ApiError) -> Response {
+    let refused = |partition| PartitionResult { partition, result: Err(error.clone()) };
+    let results = topics.iter().flat_map(named).map(refused).collect();
+    let has_code = context.api_version >= ERROR_CODE_SINCE;
+    Response {
+        error_code: if has_code { error.code.into() } else { ErrorCode::None.into() },
+        replica_election_results: as_asked(topics, results),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,67 @@
+//! EndTxn: a producer commits or aborts its transaction. Answered when all partitions know.
+
+use broker_coordinator::transaction::api::Begun;
+use broker_coordinator::transaction::event::End;
+use broker_coordinator::transaction::state::{Decision, Producer};
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::end_txn::{Request, Response};
+use storage::TransactionVersion;
+
+use super::init_producer_id::{known_to, new_id};
+use crate::broker::Broker;
+
+/// First version whose clients know PRODUCER_FENCED.
+const VERSION_FENCED: i16 = 2;
+
+/// First version whose clients go on with another epoch after each transaction.
+const VERSION_EPOCH_PER_TRANSACTION: i16 = 5;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let Request { transactional_id, producer_id, producer_epoch, committed } = request;
+    let id = Resource::TransactionalId(&transactional_id);
+    let ended = if !broker.allows(context, Operation::Write, id) {
+        Err(id.denied())
+    } else if transactional_id.is_empty() {
+        Err(ErrorCode::InvalidRequest)
+    } else {
+        let goes_on = context.api_version >= VERSION_EPOCH_PER_TRANSACTION;
+        let version = if goes_on {
+            TransactionVersion::EPOCH_PER_TRANSACTION
+        } else {
+            TransactionVersion::default()
+        };
+        let end = End {
+            transactional_id,
+            producer: Producer { id: producer_id, epoch: producer_epoch },
+            decision: Decision::of(committed),
+            version,
+            new_producer_id: None,
+        };
+        end_transaction(broker, context, end).await
+    };
+    match ended {
+        Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
+            Response { producer_id, producer_epoch, ..Default::default() }
+        }
+        Err(error) => {
+            let error_code = known_to(context, VERSION_FENCED, error).into();
+            Response { error_code, ..Default::default() }
+        }
+    }
+}
+
+async fn end_transaction(
+    broker: &Broker,
+    context: &RequestContext,
+    mut end: End,
+) -> Result<Producer, ErrorCode> {
+    let transactions = broker.transactions().on_behalf_of(context.connection.principal());
+    loop {
+        match transactions.end(end.clone()).await? {
+            Begun::As(producer) => return Ok(producer),
+            Begun::NeedsProducerId => end.new_producer_id = Some(new_id(broker).await?),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Fetch: reads from the leaders of partitions, waiting for data if there is little.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `fetch/session.rs` | from a request to the partitions that it means (KIP-227) |
+//! | `fetch/reader.rs` | a consumer, or a broker that follows |
+//! | `fetch/nearest.rs` | the replica in a consumer's own rack (KIP-392) |
+//! | `fetch/read.rs` | one look at all partitions |
+//! | `fetch/response.rs` | what of it the client is told |
+//!
+//! A fetch that finds too little registers with its partitions and looks again whenever one of
+//! them has more, until `min_bytes` are there or `max_wait_ms` is over. One timer a request.
+
+mod nearest;
+pub(crate) mod read;
+pub(crate) mod reader;
+mod response;
+mod session;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::blocking;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::fetch::{Request, Response};
+use protocol_codec::{ApiKey, ErrorCode};
+use storage::FileRegion;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::replication::fetch_session::{FetchSession, Owner};
+use crate::response::{Answer, Fault, Reply};
+use crate::transaction::holding;
+use read::{Limits, MayRead, PartitionRead, read_all};
+use reader::Reader;
+use response::LeaderHints;
+use session::{Kind, Opened};
+
+/// A look at more partitions is long, however short the request of its session.
+const PARTITIONS_INLINE_MAX: usize = 500;
+
+/// The response, and the regions of files that its records are.
+#[derive(Debug, Default)]
+pub struct FetchAnswer {
+    response: Response,
+    regions: Vec<Vec<FileRegion>>,
+    is_for_broker: bool,
+}
+
+impl Answer for FetchAnswer {
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        Some(&mut self.response.throttle_time_ms)
+    }
+
+    fn is_for_broker(&self) -> bool {
+        self.is_for_broker
+    }
+
+    fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
+        let response = crate::response::Response::encode(context, &self.response, self.regions);
+        response.map(Reply::Response)
+    }
+}
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> FetchAnswer {
+    let limits = Limits::of(broker, context, &request);
+    let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let max_wait = max_wait.min(context.session_time());
+    let may_replicate = || broker.allows(context, Operation::ClusterAction, Resource::Cluster);
+    let is_broker = limits.reader.says_broker() && may_replicate();
+    let may_read = |topic: Option<&str>| match topic {
+        _ if limits.reader.says_broker() => is_broker,
+        Some(topic) => broker.allows(context, Operation::Read, Resource::Topic(topic)),
+        None => true,
+    };
+    let is_follower = is_broker && matches!(limits.reader, Reader::Follower(_));
+    let owner = Owner { principal: context.connection.principal(), is_follower };
+    let mut opened = match session::open(broker, owner, context.api_version, request) {
+        Ok(opened) => opened,
+        Err(code) => {
+            let response = Response { error_code: code.into(), ..Default::default() };
+            return FetchAnswer { response, ..FetchAnswer::default() };
+        }
+    };
+    if let Reader::Follower(follower) = limits.reader
+        && is_broker
+    {
+        session::resolve(broker, opened.session());
+        follower.note(opened.session());
+    }
+    let mut reads =
+        read_until_enough(broker, context, opened.session(), &limits, &may_read, max_wait).await;
+    // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
+    if is_broker && !may_replicate() {
+        reads = read_all(opened.session(), &limits, &|_| false).0;
+    }
+    opened.discard_if_invalid(&reads);
+    if let Reader::Follower(follower) = limits.reader {
+        follower.note_served(broker, opened.session(), &reads);
+    }
+    let is_for_broker = matches!(limits.reader, Reader::Follower(_));
+    if !is_for_broker && let Some(throttled) = withhold(broker, context, &opened, &reads) {
+        return throttled;
+    }
+    tell_who_is_waited_for(broker, context, opened.session(), &reads);
+    let answer = respond(broker, context, opened, reads);
+    FetchAnswer { is_for_broker, ..answer }
+}
+
+/// Where a consumer gets nothing but for a transaction that is open, somebody has to know of it.
+fn tell_who_is_waited_for(
+    broker: &Broker,
+    context: &RequestContext,
+    session: &FetchSession,
+    reads: &[PartitionRead],
+) {
+    let stopped = session.entries().zip(reads).filter_map(|(entry, read)| {
+        let at = read.held_back_at(entry.wanted.fetch_offset)?;
+        Some((entry.partition.as_ref().ok()?, at))
+    });
+    holding::readers::tell(broker.transaction_context(), context.client_id.as_ref(), stopped);
+}
+
+/// The answer to a consumer that has used up its quota: nothing, and when to ask again. Its session stays as it
+/// was, so that nothing of what was read now is taken for known.
+fn withhold(
+    broker: &Broker,
+    context: &RequestContext,
+    opened: &Opened<'_>,
+    reads: &[PartitionRead],
+) -> Option<FetchAnswer> {
+    let bytes = reads.iter().map(|read| read.data.slices.len()).sum::<usize>();
+    if bytes == 0 {
+        return None;
+    }
+    let time = broker.client_quotas().admit_fetch(
+        &context.connection,
+        context.client_id.as_deref().unwrap_or_default(),
+        bytes,
+    );
+    if time.is_zero() {
+        return None;
+    }
+    let throttle_time_ms = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+    let response =
+        Response { throttle_time_ms, session_id: opened.session_id(), ..Response::default() };
+    Some(FetchAnswer { response, ..FetchAnswer::default() })
+}
+
+async fn read_until_enough(
+    broker: &Broker,
+    context: &RequestContext,
+    session: &mut FetchSession,
+    limits: &Limits<'_>,
+    may_read: &MayRead<'_>,
+    max_wait: Duration,
+) -> Vec<PartitionRead> {
+    let look = |session: &mut FetchSession| {
+        blocking::allow_if(session.len() > PARTITIONS_INLINE_MAX, || {
+            session::resolve(broker, session);
+            read_all(session, limits, may_read)
+        })
+    };
+    let (reads, enough) = look(session);
+    if enough || max_wait.is_zero() || session.is_empty() {
+        return reads;
+    }
+    // What was read keeps files open; it is read again.
+    drop(reads);
+    let waiter = Arc::new(Notify::new());
+    let is_follower = matches!(limits.reader, Reader::Follower(_));
+    let max_wait =
+        if is_follower { broker.replicas().register_follower(&waiter, max_wait) } else { max_wait };
+    let deadline = Instant::now() + max_wait;
+    let began_in = session.generation;
+    let mut registered_in = None;
+    loop {
+        // New partitions may have come since; registering comes before looking.
+        if registered_in != session.generation {
+            register(session, &waiter);
+            registered_in = session.generation;
+        }
+        let (reads, enough) = look(session);
+        // A follower may have more to fetch by now.
+        if enough || is_follower && session.generation != began_in {
+            return reads;
+        }
+        if registered_in != session.generation {
+            continue;
+        }
+        drop(reads);
+        if broker.net().processing.long_poll(context, deadline, waiter.notified()).await.is_none() {
+            return look(session).0;
+        }
+    }
+}
+
+fn register(session: &FetchSession, waiter: &Arc<Notify>) {
+    for partition in session.entries().filter_map(|entry| entry.partition.as_ref().ok()) {
+        partition.register(waiter);
+    }
+}
+
+/// Counts what was read, by topic.
+fn count(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
+    let metrics = broker.metrics();
+    for (entry, read) in session.entries().zip(reads) {
+        if read.error != ErrorCode::None {
+            metrics.topics.fetch_failed(None);
+            metrics.requests.record_errors(ApiKey::Fetch, read.error, 1);
+        } else if let Ok(partition) = &entry.partition {
+            metrics.topics.fetched(partition.counters(), read.data.slices.len() as u64);
+        }
+    }
+}
+
+fn respond(
+    broker: &Broker,
+    context: &RequestContext,
+    mut opened: Opened<'_>,
+    reads: Vec<PartitionRead>,
+) -> FetchAnswer {
+    let incremental = matches!(opened.kind, Kind::Incremental);
+    count(broker, opened.session(), &reads);
+    let hints = LeaderHints { broker, context };
+    let mut answer = response::build(opened.session(), reads, incremental, &hints);
+    answer.response.session_id = opened.close();
+    answer
+}

@@ -1,0 +1,61 @@
+//! Where a consumer had best read: from a replica in its own rack, if there is one (KIP-392).
+//!
+//! The leader says so instead of giving records, and the consumer goes there. It comes back by itself
+//! from time to time, and when the follower refuses it, and is told again.
+
+use std::cmp::Reverse;
+
+use broker_config::ReplicaSelector;
+use broker_coordinator::runtime::owned::owned_str;
+use broker_security::context::RequestContext;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::fetch::Request;
+
+use crate::broker::Broker;
+use crate::replication::Partition;
+
+/// Finds replicas near one consumer.
+pub(super) struct Nearest<'a> {
+    broker: &'a Broker,
+    rack: StrBytes,
+    /// By which the consumer came, and would come to the other broker.
+    listener: &'a str,
+}
+
+impl<'a> Nearest<'a> {
+    /// None where nothing is nearer than this broker.
+    pub(super) fn of(
+        broker: &'a Broker,
+        context: &'a RequestContext,
+        request: &Request,
+    ) -> Option<Self> {
+        let config = broker.config();
+        let rack = &request.rack_id;
+        let is_asked = config.replication.replica_selector == ReplicaSelector::RackAware
+            && !rack.is_empty()
+            && request.replica_id.max(request.replica_state.replica_id) < 0;
+        if !is_asked || config.rack.as_deref() == Some(&**rack) {
+            return None;
+        }
+        Some(Self { broker, rack: owned_str(rack), listener: &context.connection.listener })
+    }
+
+    /// The follower in the consumer's rack that is furthest on, if it can go on at `offset` there.
+    pub(super) fn replica(&self, partition: &Partition, offset: i64) -> Option<i32> {
+        if !partition.is_leader() || !partition.has_followers() {
+            return None;
+        }
+        let image = self.broker.image();
+        let is_near = |id: i32| {
+            image.brokers.get(id).is_some_and(|broker| {
+                broker.is_active()
+                    && broker.rack.as_deref() == Some(&*self.rack)
+                    && broker.endpoint(self.listener).is_some()
+            })
+        };
+        let readable = partition.readable_from(offset).into_iter();
+        let near = readable.filter(|replica| is_near(replica.broker_id));
+        let best = near.max_by_key(|one| (one.end, one.caught_up_ms, Reverse(one.broker_id)));
+        best.map(|replica| replica.broker_id)
+    }
+}

@@ -1,0 +1,230 @@
+//! Which partitions a fetch means: those of its request, or those of its session.
+
+use broker_coordinator::runtime::owned::owned_str;
+use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use super::read::PartitionRead;
+use crate::broker::Broker;
+use crate::handlers::absent::absent;
+use crate::replication::Lookup;
+use crate::replication::fetch_session::{
+    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, Key, Owner, Wanted, next_epoch,
+};
+
+/// From this version on, topics are named by id.
+const TOPIC_IDS_FROM: i16 = 13;
+
+/// Before this version there are no sessions.
+const SESSIONS_FROM: i16 = 7;
+
+/// What kind of fetch a request is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// All partitions are named, and forgotten afterwards.
+    Sessionless,
+    /// All partitions are named, and the client wants a session for them.
+    Full,
+    /// Partitions are those of the session.
+    Incremental,
+}
+
+/// The session of a fetch under way. One that was taken out of the cache goes back in any case:
+/// when it is closed, or when the request is dropped.
+#[derive(Debug)]
+pub(super) struct Opened<'a> {
+    broker: &'a Broker,
+    owner: Owner<'a>,
+    pub(super) kind: Kind,
+    session: FetchSession,
+}
+
+/// Finds out what to fetch.
+pub(super) fn open<'a>(
+    broker: &'a Broker,
+    owner: Owner<'a>,
+    version: i16,
+    request: Request,
+) -> Result<Opened<'a>, ErrorCode> {
+    let by_id = version >= TOPIC_IDS_FROM;
+    let sessions = broker.fetch_sessions();
+    let is_full = version < SESSIONS_FROM
+        || request.session_epoch == INITIAL_EPOCH
+        || request.session_epoch == FINAL_EPOCH;
+    if is_full {
+        if request.session_id != 0 {
+            sessions.remove(owner, request.session_id);
+        }
+        let wants_none = version < SESSIONS_FROM || request.session_epoch == FINAL_EPOCH;
+        let mut session = FetchSession::new(by_id);
+        if names_one_twice(&request) {
+            name_partitions(request, |key, wanted| session.set(key, wanted));
+        } else {
+            name_partitions(request, |key, wanted| session.push(key, wanted));
+        }
+        let kind = if wants_none { Kind::Sessionless } else { Kind::Full };
+        return Ok(Opened { broker, owner, kind, session });
+    }
+    let (position, now_ms) =
+        ((request.session_id, request.session_epoch), broker.clock().monotonic_ms());
+    let mut session = sessions.take(owner, position, by_id, now_ms)?;
+    for ForgottenTopic { topic, topic_id, partitions } in &request.forgotten_topics_data {
+        for partition in partitions {
+            session.remove(&key(topic.clone(), *topic_id, *partition));
+        }
+    }
+    name_partitions(request, |key, wanted| session.set(key, wanted));
+    session.epoch = next_epoch(session.epoch);
+    if session.is_empty() {
+        // As in Kafka: a session without partitions ends.
+        sessions.remove(owner, session.id);
+        session.id = 0;
+        return Ok(Opened { broker, owner, kind: Kind::Sessionless, session });
+    }
+    Ok(Opened { broker, owner, kind: Kind::Incremental, session })
+}
+
+/// Looks up the partitions, if they may be others than at the last time.
+pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
+    let replicas = broker.replicas();
+    let generation = replicas.generation();
+    if session.generation == Some(generation) {
+        return;
+    }
+    let (topics, image) = (replicas.topics(), broker.image());
+    let by_id = session.uses_topic_ids;
+    for entry in session.entries_mut() {
+        let Key { topic, topic_id, partition } = &entry.key;
+        let found = if by_id { topics.by_id(topic_id) } else { topics.by_name(topic) };
+        let known = || {
+            let known =
+                if by_id { image.topics.by_id(topic_id) } else { image.topics.by_name(topic) };
+            known.map(|topic| &**topic)
+        };
+        entry.partition = match (found, &entry.name) {
+            (Some(topic), _) => {
+                if by_id {
+                    entry.name = Some(topic.name.clone());
+                }
+                topic.partition(*partition).cloned().ok_or_else(|| absent(known(), *partition))
+            }
+            // A session goes on by the name of a topic that it has met: it may have been made anew.
+            (None, Some(name)) if matches!(topics.partition(name, *partition), Lookup::Here(_)) => {
+                Err(ErrorCode::InconsistentTopicId)
+            }
+            (None, None) if by_id => match known() {
+                Some(topic) => {
+                    entry.name = Some(topic.name.clone());
+                    Err(absent(Some(topic), *partition))
+                }
+                None => Err(ErrorCode::UnknownTopicId),
+            },
+            (None, _) => Err(absent(known(), *partition)),
+        };
+    }
+    session.generation = Some(generation);
+}
+
+impl Opened<'_> {
+    pub(super) fn session(&mut self) -> &mut FetchSession {
+        &mut self.session
+    }
+
+    /// Discards a consumer's session if it has a partition that is denied or has never existed.
+    ///
+    /// Removing only that partition would hide its error, because the client does not name it again. Without a session,
+    /// the client sends full requests, and it gets a new session once all of its partitions are valid.
+    pub(super) fn discard_if_invalid(&mut self, reads: &[PartitionRead]) {
+        if self.owner.is_follower || self.kind == Kind::Sessionless {
+            return;
+        }
+        let is_valid = self.session.entries_mut().zip(reads).all(|(entry, read)| {
+            entry.has_existed |= !matches!(
+                read.error,
+                ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition
+            );
+            entry.has_existed && read.error != ErrorCode::TopicAuthorizationFailed
+        });
+        if is_valid {
+            return;
+        }
+        if self.kind == Kind::Incremental {
+            // The client sees an ordinary eviction: its next request gets FETCH_SESSION_ID_NOT_FOUND.
+            self.broker.fetch_sessions().remove(self.owner, self.session.id);
+        } else {
+            self.kind = Kind::Sessionless;
+        }
+    }
+
+    /// The session that there was before this request, 0 for none.
+    pub(super) fn session_id(&self) -> i32 {
+        if self.kind == Kind::Incremental { self.session.id } else { 0 }
+    }
+
+    /// Ends the request. Returns the session's id for the response, 0 for none.
+    pub(super) fn close(mut self) -> i32 {
+        match self.kind {
+            Kind::Sessionless => 0,
+            Kind::Incremental => self.session.id,
+            Kind::Full => {
+                let session = std::mem::take(&mut self.session);
+                self.broker.fetch_sessions().create(
+                    self.owner,
+                    session,
+                    self.broker.clock().monotonic_ms(),
+                )
+            }
+        }
+    }
+}
+
+impl Drop for Opened<'_> {
+    fn drop(&mut self) {
+        if self.kind == Kind::Incremental {
+            let session = std::mem::take(&mut self.session);
+            self.broker.fetch_sessions().put_back(
+                self.owner,
+                session,
+                self.broker.clock().monotonic_ms(),
+            );
+        }
+    }
+}
+
+/// What no real client does, and what is cheaper to find out than to look up every partition.
+fn names_one_twice(request: &Request) -> bool {
+    let named = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|one| (&*topic.topic, topic.topic_id, one.partition))
+    });
+    if named.clone().is_sorted_by(|a, b| a < b) {
+        return false;
+    }
+    let mut named: Vec<_> = named.collect();
+    named.sort_unstable();
+    named.windows(2).any(|pair| pair.first() == pair.last())
+}
+
+/// The names are copies: a fetch that waits keeps nothing of its frame.
+fn name_partitions(request: Request, mut each: impl FnMut(Key, Wanted)) {
+    for topic in request.topics {
+        let name = owned_str(&topic.topic);
+        for partition in topic.partitions {
+            let key = key(name.clone(), topic.topic_id, partition.partition);
+            each(key, wanted(&partition));
+        }
+    }
+}
+
+fn key(topic: StrBytes, topic_id: Uuid, partition: i32) -> Key {
+    Key { topic, topic_id, partition }
+}
+
+fn wanted(partition: &FetchPartition) -> Wanted {
+    Wanted {
+        fetch_offset: partition.fetch_offset,
+        max_bytes: partition.partition_max_bytes,
+        current_leader_epoch: partition.current_leader_epoch,
+        last_fetched_epoch: partition.last_fetched_epoch,
+        log_start_offset: partition.log_start_offset,
+    }
+}

@@ -1,0 +1,142 @@
+//! FindCoordinator: which broker coordinates a group or a transactional id.
+//!
+//! It is the leader of its partition of `__consumer_offsets` or `__transaction_state`. The first to ask
+//! has the topic created, and is told COORDINATOR_NOT_AVAILABLE until it is there: clients ask again.
+//! Brokers ask also who keeps the state of a share group's partition.
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::internal_topics::SHARE_STATE_TOPIC;
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use broker_coordinator::runtime::partition_for;
+use broker_coordinator::share::key::ShareKey;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::MetadataImage;
+use protocol_codec::codes::coordinated;
+use protocol_codec::messages::find_coordinator::{Coordinator, Request, Response};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::{Broker, NodeAddress, endpoint};
+use crate::isolation;
+use crate::response::MaybeLast;
+
+/// First version that asks for several keys at once.
+const VERSION_KEYS: i16 = 4;
+
+/// First version that asks for coordinators of share groups.
+const VERSION_SHARE: i16 = 6;
+
+/// Kafka knows these types, and explains no error about them since version 4.
+const KEY_TYPES_WITHOUT_WORDS: [i8; 3] =
+    [coordinated::GROUP, coordinated::TRANSACTION, coordinated::SHARE];
+
+/// A broker, as a client reaches it.
+type Node = (i32, NodeAddress);
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> MaybeLast<Response> {
+    isolation::redirect(broker, context, respond(broker, context, request).await)
+}
+
+async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let image = broker.settled_image().await;
+    let find = |key: &StrBytes| find(broker, &image, context, request.key_type, key);
+    if context.api_version >= VERSION_KEYS {
+        let coordinators = request.coordinator_keys.iter();
+        let mut coordinators: Vec<_> =
+            coordinators.map(|key| coordinator(key, find(key))).collect();
+        if !KEY_TYPES_WITHOUT_WORDS.contains(&request.key_type) {
+            let words = Some(StrBytes::from_static(message(ErrorCode::InvalidRequest)));
+            coordinators.iter_mut().for_each(|found| found.error_message.clone_from(&words));
+        }
+        return Response { coordinators, ..Default::default() };
+    }
+    let found = coordinator(&request.key, find(&request.key));
+    let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    Response {
+        error_code: found.error_code,
+        error_message: Some(StrBytes::from_static(message(error))),
+        node_id: found.node_id,
+        host: found.host,
+        port: found.port,
+        ..Default::default()
+    }
+}
+
+fn coordinator(key: &StrBytes, found: Result<Node, ErrorCode>) -> Coordinator {
+    let key = key.clone();
+    match found {
+        Ok((node_id, address)) => Coordinator {
+            key,
+            node_id,
+            host: address.host,
+            port: address.port,
+            ..Default::default()
+        },
+        Err(error) => Coordinator {
+            key,
+            node_id: -1,
+            port: -1,
+            error_code: error.into(),
+            ..Default::default()
+        },
+    }
+}
+
+fn find(
+    broker: &Broker,
+    image: &MetadataImage,
+    context: &RequestContext,
+    key_type: i8,
+    id: &str,
+) -> Result<Node, ErrorCode> {
+    let (topic_name, resource) = match key_type {
+        coordinated::GROUP => (OFFSETS_TOPIC, Resource::Group(id)),
+        coordinated::TRANSACTION => (TRANSACTION_STATE_TOPIC, Resource::TransactionalId(id)),
+        coordinated::SHARE
+            if context.api_version >= VERSION_SHARE && ShareKey::is_coordinator_id(id) =>
+        {
+            (SHARE_STATE_TOPIC, Resource::Cluster)
+        }
+        _ => return Err(ErrorCode::InvalidRequest),
+    };
+    let operation = match key_type {
+        coordinated::SHARE => Operation::ClusterAction,
+        _ => Operation::Describe,
+    };
+    if !broker.allows(context, operation, resource) {
+        return Err(resource.denied());
+    }
+    let Some(topic) = image.topics.by_name(topic_name) else {
+        broker.auto_topics().create([topic_name], None);
+        return Err(ErrorCode::CoordinatorNotAvailable);
+    };
+    let partition = partition_for(id, topic.partition_count().max(1));
+    let leader = topic
+        .partition(partition)
+        .filter(|state| !isolation::is_leader_stale(broker, &topic.id, partition, state))
+        .map(|state| state.leader);
+    let node = leader
+        .and_then(|leader| Some((leader, endpoint(image, leader, &context.connection.listener)?)));
+    node.ok_or(ErrorCode::CoordinatorNotAvailable)
+}
+
+/// Kafka's words, which old versions carry even when all is well.
+fn message(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::None => "NONE",
+        ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
+        ErrorCode::GroupAuthorizationFailed => Resource::Group("").denied_message(),
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            Resource::TransactionalId("").denied_message()
+        }
+        _ => {
+            "This most likely occurs because of a request being malformed by the client library \
+             or the message was sent to an incompatible broker. See the broker logs for more \
+             details."
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! What the heartbeats of the newer group protocols have in common: who may send one.
+
+use broker_coordinator::group::event::Client;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::image::features::{GROUP_VERSION, STREAMS_VERSION};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::broker::Broker;
+
+/// Returns whether both its feature level and `group.coordinator.rebalance.protocols` enable a protocol.
+pub(super) fn is_enabled(broker: &Broker, feature: &str) -> bool {
+    let protocols = broker.config().group_protocols;
+    let is_configured = match feature {
+        GROUP_VERSION => protocols.consumer,
+        STREAMS_VERSION => protocols.streams,
+        _ => true,
+    };
+    is_configured && broker.image().features.level(feature) > 0
+}
+
+/// Whether the protocol is there, by its feature, and who asks may be in the group.
+pub(super) fn admit(
+    broker: &Broker,
+    context: &RequestContext,
+    feature: &str,
+    group_id: &StrBytes,
+) -> Result<(), ErrorCode> {
+    let group = Resource::Group(group_id);
+    match () {
+        () if !is_enabled(broker, feature) => Err(ErrorCode::UnsupportedVersion),
+        () if !broker.allows(context, Operation::Read, group) => Err(group.denied()),
+        () => Ok(()),
+    }
+}
+
+/// Whether he sees all topics that he names.
+pub(super) fn admit_topics<'a>(
+    broker: &Broker,
+    context: &RequestContext,
+    mut topics: impl Iterator<Item = &'a str>,
+) -> Result<(), ErrorCode> {
+    let denied =
+        topics.find(|topic| !broker.allows(context, Operation::Describe, Resource::Topic(topic)));
+    denied.map_or(Ok(()), |topic| Err(Resource::Topic(topic).denied()))
+}
+
+/// The member's client.
+pub(super) fn client(context: &RequestContext) -> Client {
+    Client { id: context.client_id(), host: context.connection.client_host() }
+}

@@ -1,0 +1,109 @@
+//! InitProducerId: an id for an idempotent producer; for a transactional one also an epoch that fences
+//! its predecessors.
+
+use broker_coordinator::transaction::api::Begun;
+use broker_coordinator::transaction::event::Init;
+use broker_coordinator::transaction::state::Producer;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource, ResourceType};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::init_producer_id::{Request, Response};
+
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::producer_ids::NoProducerId;
+
+/// First version whose clients know PRODUCER_FENCED.
+const VERSION_FENCED: i16 = 4;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let begun = if let Some(error) = denied(broker, context, request.transactional_id.as_deref()) {
+        Err(error)
+    } else if (request.producer_id < 0) != (request.producer_epoch < 0) {
+        // An id without its epoch or the reverse (KIP-360).
+        Err(ErrorCode::InvalidRequest)
+    } else if request.transactional_id.is_some() {
+        begin(broker, context, &request).await
+    } else {
+        new_id(broker).await.map(|id| Producer { id, epoch: 0 })
+    };
+    let (error, producer) = match begun {
+        Ok(producer) => (ErrorCode::None, producer),
+        Err(error) => (known_to(context, VERSION_FENCED, error), Producer { id: -1, epoch: -1 }),
+    };
+    let (producer_id, producer_epoch) = (producer.id, producer.epoch);
+    Response { error_code: error.into(), producer_id, producer_epoch, ..Default::default() }
+}
+
+/// Whoever may write to any one topic may do so with idempotence (KIP-679).
+fn denied(
+    broker: &Broker,
+    context: &RequestContext,
+    transactional_id: Option<&str>,
+) -> Option<ErrorCode> {
+    let (resource, is_allowed) = match transactional_id {
+        Some(id) => {
+            let id = Resource::TransactionalId(id);
+            (id, broker.allows(context, Operation::Write, id))
+        }
+        None => {
+            // The second is said when it is denied: nothing else tells why a producer does not start.
+            let may = broker.allows_any(context, Operation::Write, ResourceType::Topic)
+                || broker.allows(context, Operation::IdempotentWrite, Resource::Cluster);
+            (Resource::Cluster, may)
+        }
+    };
+    (!is_allowed).then(|| resource.denied())
+}
+
+async fn begin(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &Request,
+) -> Result<Producer, ErrorCode> {
+    let transactional_id = request.transactional_id.clone().unwrap_or_default();
+    if transactional_id.is_empty() {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let (timeout_ms, max) =
+        (request.transaction_timeout_ms, broker.config().transactions.transaction_max_timeout_ms);
+    if !(1..=max).contains(&timeout_ms) {
+        tracing::warn!(
+            client = %context.connection.client_host(), %transactional_id,
+            "A producer is refused: it asks for a transaction timeout of {timeout_ms} ms, and \
+             transaction.max.timeout.ms allows {max}"
+        );
+        return Err(ErrorCode::InvalidTransactionTimeout);
+    }
+    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let producer = (producer.id >= 0).then_some(producer);
+    let mut init = Init { transactional_id, timeout_ms, producer, new_producer_id: None };
+    let transactions = broker.transactions().on_behalf_of(context.connection.principal());
+    loop {
+        match transactions.init(init.clone()).await? {
+            Begun::As(producer) => return Ok(producer),
+            Begun::NeedsProducerId => init.new_producer_id = Some(new_id(broker).await?),
+        }
+    }
+}
+
+pub(super) async fn new_id(broker: &Broker) -> Result<i64, ErrorCode> {
+    broker.producer_ids().next().await.map_err(|error| match error {
+        NoProducerId::Controller(failed) => match failed.error_code() {
+            ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
+            code => code,
+        },
+        NoProducerId::Refused(refused) => refused.code,
+    })
+}
+
+/// The error as clients of this version know it; `fenced_from` is the first one that knows
+/// PRODUCER_FENCED.
+pub(super) fn known_to(context: &RequestContext, fenced_from: i16, error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::ProducerFenced if context.api_version < fenced_from => {
+            ErrorCode::InvalidProducerEpoch
+        }
+        error => error,
+    }
+}

@@ -1,0 +1,10 @@
+//! LeaveGroup: members go.
+
+use broker_security::context::RequestContext;
+use protocol_codec::messages::leave_group::{Request, Response};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    broker.groups().leave_group(context.api_version, request).await
+}

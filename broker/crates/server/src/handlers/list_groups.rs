@@ -1,0 +1,50 @@
+//! ListGroups: the groups that this broker coordinates, of which a client sees those that it may describe.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::StrBytes;
+use protocol_codec::messages::list_groups::{Request, Response};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let sees_all = broker.shows(context, Operation::Describe, Resource::Cluster);
+    // Any client can send a million filters, so they are applied here and not in the coordinator.
+    let (states, types) = (Filter::new(&request.states_filter), Filter::new(&request.types_filter));
+    let mut response = broker.groups().list_groups().await;
+    response.groups.retain(|group| {
+        let resource = Resource::Group(&group.group_id);
+        states.matches(&group.group_state)
+            && types.matches(&group.group_type)
+            && (sees_all || broker.shows(context, Operation::Describe, resource))
+    });
+    response
+}
+
+/// A case-insensitive set of names. An empty filter matches every name.
+struct Filter(HashSet<String>);
+
+impl Filter {
+    fn new(names: &[StrBytes]) -> Self {
+        Self(names.iter().map(|name| name.trim().to_ascii_lowercase()).collect())
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        self.0.is_empty() || self.0.contains(&name.to_ascii_lowercase())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_ignore_case_and_surrounding_spaces() {
+        let filter = Filter::new(&["PREPARINGREBALANCE".into(), " stable ".into()]);
+        assert!(filter.matches("PreparingRebalance") && filter.matches("Stable"));
+        assert!(!filter.matches("Empty"));
+        assert!(Filter::new(&[]).matches("Empty"));
+    }
+}

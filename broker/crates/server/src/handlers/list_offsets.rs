@@ -1,0 +1,191 @@
+//! ListOffsets: offsets by timestamp, or the special ones.
+
+use std::collections::HashMap;
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::codes::place::{EARLIEST, LATEST};
+use protocol_codec::codes::replica;
+use protocol_codec::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse, Request, Response,
+};
+use protocol_codec::{ErrorCode, Uuid};
+
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::handlers::absent::absent_by_name;
+use crate::handlers::by_topic::ByTopic;
+use crate::replication::Lookup;
+use crate::replication::replica_manager::Topics;
+
+const MAX_TIMESTAMP: i64 = -3;
+/// The first offset on local disks: the earliest, without tiered storage.
+const EARLIEST_LOCAL: i64 = -4;
+/// The last offset in tiered storage: nothing is there.
+const LATEST_TIERED: i64 = -5;
+/// The first offset that waits for upload to tiered storage: nothing does.
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+const READ_COMMITTED: i8 = 1;
+
+/// From this version on, answers hold the leader epoch.
+const LEADER_EPOCH_FROM: i16 = 4;
+
+/// From this version on, clients know that a new leader cannot tell yet (KIP-207).
+const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
+
+/// Who asks: it decides how much of a log there is.
+#[derive(Clone, Copy, Debug)]
+enum Asker {
+    Consumer {
+        read_committed: bool,
+    },
+    /// Somebody who compares replicas, or is one: it hears of what is not committed, too.
+    Replica {
+        asks_leader: bool,
+    },
+}
+
+impl Asker {
+    fn of(request: &Request) -> Self {
+        match request.replica_id {
+            replica::CONSUMER => {
+                Self::Consumer { read_committed: request.isolation_level == READ_COMMITTED }
+            }
+            other => Self::Replica { asks_leader: other != replica::DEBUGGING_CONSUMER },
+        }
+    }
+}
+
+/// What is found for one partition: timestamp, offset, leader epoch.
+type Found = (i64, i64, i32);
+
+const NOTHING: Found = (-1, -1, -1);
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let topics = broker.replicas().topics();
+    let asker = Asker::of(&request);
+    // A partition that is named twice is refused, once.
+    let mut times: HashMap<(&str, i32), usize> = HashMap::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            *times.entry((&topic.name, partition.partition_index)).or_default() += 1;
+        }
+    }
+    let mut answers = ByTopic::default();
+    for topic in &request.topics {
+        let is_allowed = broker.allows(context, Operation::Describe, Resource::Topic(&topic.name));
+        let answer = answers.of(&topic.name, Uuid::ZERO, || ListOffsetsTopicResponse {
+            name: topic.name.clone(),
+            partitions: Vec::with_capacity(topic.partitions.len()),
+        });
+        for partition in &topic.partitions {
+            let Some(times) = times.remove(&(&*topic.name, partition.partition_index)) else {
+                continue;
+            };
+            let found = if !is_allowed {
+                Err(ErrorCode::TopicAuthorizationFailed)
+            } else if times > 1 {
+                Err(ErrorCode::InvalidRequest)
+            } else {
+                find(broker, &topics, &topic.name, partition, asker, context.api_version)
+            };
+            let found = found.map(|(timestamp, offset, epoch)| {
+                let has_epoch = context.api_version >= LEADER_EPOCH_FROM;
+                (timestamp, offset, if has_epoch { epoch } else { -1 })
+            });
+            answer.partitions.push(respond(partition, found));
+        }
+    }
+    Response { topics: answers.into_vec(), ..Default::default() }
+}
+
+fn find(
+    broker: &Broker,
+    topics: &Topics,
+    topic: &str,
+    wanted: &ListOffsetsPartition,
+    asker: Asker,
+    version: i16,
+) -> Result<Found, ErrorCode> {
+    if wanted.timestamp < lowest_special(version) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    let partition = match topics.partition(topic, wanted.partition_index) {
+        Lookup::Here(partition) => partition,
+        Lookup::NotHere | Lookup::UnknownTopic => {
+            return Err(absent_by_name(&broker.image(), topic, wanted.partition_index));
+        }
+    };
+    let usable = match asker {
+        Asker::Replica { asks_leader: false } => partition.any_log(wanted.current_leader_epoch),
+        Asker::Consumer { .. } | Asker::Replica { asks_leader: true } => {
+            partition.leader_log(wanted.current_leader_epoch)
+        }
+    };
+    let (log, leadership) = usable.map_err(|error| error.error_code())?;
+    let epoch_of = |offset| log.epoch_for_offset(offset).unwrap_or(-1);
+    let storage_error = |error: storage::SegmentError| {
+        tracing::error!(partition = %partition.topic_partition(), "ListOffsets failed: {error}");
+        error.error_code()
+    };
+    let is_behind = matches!(asker, Asker::Consumer { .. }) && partition.is_behind_epoch(log);
+    let not_yet = if version < OFFSET_NOT_AVAILABLE_FROM {
+        ErrorCode::LeaderNotAvailable
+    } else {
+        ErrorCode::OffsetNotAvailable
+    };
+    let end = match asker {
+        Asker::Consumer { read_committed: true } => log.last_stable_offset(),
+        Asker::Consumer { read_committed: false } => log.high_watermark(),
+        Asker::Replica { .. } => log.log_end_offset(),
+    };
+    let found = match wanted.timestamp {
+        LATEST if is_behind => return Err(not_yet),
+        LATEST => return Ok((-1, end, leadership.epoch)),
+        EARLIEST | EARLIEST_LOCAL => {
+            let start = log.log_start_offset();
+            return Ok((-1, start, epoch_of(start)));
+        }
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
+        MAX_TIMESTAMP => log
+            .max_timestamp_offset()
+            .map_err(storage_error)?
+            .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
+        timestamp => log
+            .offset_for_timestamp(timestamp)
+            .map_err(storage_error)?
+            .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
+    };
+    // What the reader may not see yet cannot be found by its time either.
+    match found.filter(|(_, offset, _)| *offset < end) {
+        None if is_behind => Err(not_yet),
+        found => Ok(found.unwrap_or(NOTHING)),
+    }
+}
+
+/// The lowest special timestamp of a version: each came with its own (KIP-734, 405, 1005, 1023).
+fn lowest_special(version: i16) -> i64 {
+    match version {
+        ..7 => EARLIEST,
+        7 => MAX_TIMESTAMP,
+        8 => EARLIEST_LOCAL,
+        9 | 10 => LATEST_TIERED,
+        11.. => EARLIEST_PENDING_UPLOAD,
+    }
+}
+
+fn respond(
+    wanted: &ListOffsetsPartition,
+    found: Result<Found, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
+    let error = found.err().unwrap_or(ErrorCode::None);
+    let (timestamp, offset, leader_epoch) = found.unwrap_or(NOTHING);
+    ListOffsetsPartitionResponse {
+        partition_index: wanted.partition_index,
+        error_code: error.into(),
+        timestamp,
+        offset,
+        leader_epoch,
+    }
+}

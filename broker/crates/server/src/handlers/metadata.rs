@@ -1,0 +1,323 @@
+//! Metadata: brokers, topics, partitions and their leaders.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use broker_common::blocking;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::MetadataImage;
+use controller::image::topics::{PartitionRegistration, TopicImage};
+use protocol_codec::messages::metadata::{
+    MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+    Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use storage::topic_partition::is_legal_topic_name;
+use tokio::task::yield_now;
+
+use super::authorized_operations;
+use super::produce::is_internal;
+use super::submit::mutating_client;
+use crate::broker::{self, Broker, NodeAddress};
+use crate::isolation;
+use crate::replication::replica_manager::Topics;
+use crate::response::MaybeLast;
+
+/// From this version on, an empty list of topics means none; before, it means all.
+const EMPTY_MEANS_NONE_FROM: i16 = 1;
+
+/// From this version on, topics can be asked for by id alone.
+const BY_ID_FROM: i16 = 12;
+
+/// More topics than this are told in pieces: a request of a megabyte can name 100,000 that nobody has.
+const TOPICS_A_TURN: usize = 1000;
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> MaybeLast<Response> {
+    let mut response = respond(broker, context, request).await;
+    isolation::omit_unneeded_broker(broker, &mut response);
+    isolation::redirect(broker, context, response)
+}
+
+async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let image = broker.settled_image().await;
+    let listener = &*context.connection.listener;
+    let mut response = Response {
+        brokers: brokers(&image, listener),
+        cluster_id: image.cluster_id.as_deref().map(StrBytes::from),
+        controller_id: broker.controller_id(&image),
+        ..Default::default()
+    };
+    let wants_operations = request.include_topic_authorized_operations;
+    let view = View {
+        broker,
+        context,
+        image: &image,
+        listener,
+        node_id: broker.node_id(),
+        replicas: &Arc::clone(&broker.replicas().topics()),
+    };
+    match &request.topics {
+        Some(topics) if !topics.is_empty() || context.api_version >= EMPTY_MEANS_NONE_FROM => {
+            if let Err(code) = check(topics, context.api_version) {
+                return refuse(topics, code);
+            }
+            let creates = request.allow_auto_topic_creation
+                && broker.config().topics.auto_create_topics_enable;
+            let missing;
+            (response.topics, missing) = view.tell(topics, wants_operations, creates).await;
+            if creates {
+                broker.auto_topics().create(missing, Some(mutating_client(context, true)));
+            }
+        }
+        Some(_) | None => {
+            let shows = |name| broker.shows(context, Operation::Describe, Resource::Topic(name));
+            let seen = image.topics.iter().filter(|topic| shows(&topic.name));
+            response.topics = seen.map(|topic| view.describe(topic, wants_operations)).collect();
+        }
+    }
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = authorized_operations::of_cluster(broker, context);
+    }
+    response
+}
+
+/// Returns the number of partitions in the topics that a request names, or `None` if it requests all topics. A topic that
+/// is named twice counts twice.
+pub(crate) fn named_partitions(
+    image: &MetadataImage,
+    request: &Request,
+    version: i16,
+) -> Option<usize> {
+    let topics = request
+        .topics
+        .as_ref()
+        .filter(|topics| !topics.is_empty() || version >= EMPTY_MEANS_NONE_FROM)?;
+    let existing = topics.iter().filter_map(|topic| find(image, topic).ok());
+    Some(existing.map(|topic| topic.partitions().len()).sum())
+}
+
+/// Requests that mean nothing.
+fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode> {
+    for topic in topics {
+        let by_id_alone = topic.name.is_none();
+        if version < BY_ID_FROM && (by_id_alone || !topic.topic_id.is_zero()) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if by_id_alone && topic.topic_id.is_zero() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+    }
+    Ok(())
+}
+
+fn refuse(topics: &[MetadataRequestTopic], code: ErrorCode) -> Response {
+    let refused = topics.iter().map(|topic| MetadataResponseTopic {
+        error_code: code.into(),
+        // Versions below 12 have no null here.
+        name: Some(topic.name.clone().unwrap_or_default()),
+        topic_id: topic.topic_id,
+        ..Default::default()
+    });
+    Response { topics: refused.collect(), error_code: code.into(), ..Default::default() }
+}
+
+fn find<'a>(
+    image: &'a MetadataImage,
+    topic: &MetadataRequestTopic,
+) -> Result<&'a Arc<TopicImage>, ErrorCode> {
+    match &topic.name {
+        _ if !topic.topic_id.is_zero() => {
+            image.topics.by_id(&topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+        }
+        Some(name) => match image.topics.by_name(name) {
+            Some(found) => Ok(found),
+            None if is_legal_topic_name(name) => Err(ErrorCode::UnknownTopicOrPartition),
+            None => Err(ErrorCode::InvalidTopicException),
+        },
+        None => Err(ErrorCode::UnknownTopicId),
+    }
+}
+
+/// A topic that the client may not see: nothing is said about it, not even that it is there.
+fn denied(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
+    let by_id = !topic.topic_id.is_zero();
+    MetadataResponseTopic {
+        error_code: ErrorCode::TopicAuthorizationFailed.into(),
+        name: topic.name.clone().filter(|_| !by_id),
+        topic_id: topic.topic_id,
+        ..Default::default()
+    }
+}
+
+fn brokers(image: &MetadataImage, listener: &str) -> Vec<MetadataResponseBroker> {
+    let ids = image.brokers.unfenced().map(|broker| broker.id);
+    let address = |node_id| {
+        let NodeAddress { host, port, rack } = broker::endpoint(image, node_id, listener)?;
+        Some(MetadataResponseBroker { node_id, host, port, rack })
+    };
+    ids.filter_map(address).collect()
+}
+
+/// What topics are described from.
+struct View<'a> {
+    broker: &'a Broker,
+    context: &'a RequestContext,
+    image: &'a MetadataImage,
+    listener: &'a str,
+    node_id: i32,
+    replicas: &'a Topics,
+}
+
+impl View<'_> {
+    /// What is told of topics that were asked for by name or id, and which of the names nobody has.
+    async fn tell<'a>(
+        &self,
+        topics: &'a [MetadataRequestTopic],
+        wants_operations: bool,
+        creates: bool,
+    ) -> (Vec<MetadataResponseTopic>, Vec<&'a str>) {
+        let (mut answers, mut missing) = (Vec::new(), Vec::new());
+        let mut told = HashSet::with_capacity(topics.len());
+        let is_long = topics.len() > TOPICS_A_TURN;
+        for piece in topics.chunks(TOPICS_A_TURN) {
+            if is_long {
+                // The connection looks meanwhile whether anybody still wants to know.
+                yield_now().await;
+            }
+            let _turn = if is_long { blocking::turn().await } else { None };
+            for topic in piece {
+                let found = find(self.image, topic);
+                // By whatever it was named, a topic is told once.
+                let key = match found {
+                    Ok(found) => (None, found.id),
+                    Err(_) => (topic.name.as_deref(), topic.topic_id),
+                };
+                if told.insert(key) {
+                    answers.push(self.answer(
+                        topic,
+                        found,
+                        wants_operations,
+                        creates,
+                        &mut missing,
+                    ));
+                }
+            }
+        }
+        (answers, missing)
+    }
+
+    fn answer<'a>(
+        &self,
+        topic: &'a MetadataRequestTopic,
+        found: Result<&Arc<TopicImage>, ErrorCode>,
+        wants_operations: bool,
+        creates: bool,
+        missing: &mut Vec<&'a str>,
+    ) -> MetadataResponseTopic {
+        let Self { broker, context, .. } = *self;
+        let sees = |name: &str| broker.allows(context, Operation::Describe, Resource::Topic(name));
+        let may_create = || {
+            let name = topic.name.as_deref().unwrap_or_default();
+            broker.shows(context, Operation::Create, Resource::Cluster)
+                || broker.allows(context, Operation::Create, Resource::Topic(name))
+        };
+        match found {
+            Ok(found) if sees(&found.name) => self.describe(found, wants_operations),
+            Ok(_) => denied(topic),
+            Err(_) if topic.name.as_ref().is_some_and(|name| !sees(name)) => denied(topic),
+            Err(ErrorCode::UnknownTopicOrPartition) if creates && !may_create() => {
+                let is_internal = topic.name.as_deref().is_some_and(is_internal);
+                MetadataResponseTopic { is_internal, ..denied(topic) }
+            }
+            Err(code) => self.unknown(topic, code, wants_operations, missing),
+        }
+    }
+
+    fn unknown<'a>(
+        &self,
+        topic: &'a MetadataRequestTopic,
+        code: ErrorCode,
+        wants_operations: bool,
+        missing: &mut Vec<&'a str>,
+    ) -> MetadataResponseTopic {
+        if code == ErrorCode::UnknownTopicOrPartition {
+            missing.extend(topic.name.as_deref());
+        }
+        let by_id = code == ErrorCode::UnknownTopicId;
+        let mut answer = MetadataResponseTopic {
+            error_code: code.into(),
+            name: topic.name.clone().filter(|_| !by_id),
+            topic_id: if by_id { topic.topic_id } else { Uuid::ZERO },
+            is_internal: topic.name.as_deref().is_some_and(is_internal),
+            ..Default::default()
+        };
+        if wants_operations && !by_id {
+            let name = topic.name.as_deref().unwrap_or_default();
+            answer.topic_authorized_operations = self.operations(name);
+        }
+        answer
+    }
+
+    fn describe(&self, topic: &TopicImage, wants_operations: bool) -> MetadataResponseTopic {
+        let mut answer = MetadataResponseTopic {
+            name: Some(StrBytes::from(&*topic.name)),
+            topic_id: topic.id,
+            is_internal: is_internal(&topic.name),
+            ..Default::default()
+        };
+        answer.partitions.reserve_exact(topic.partitions().len());
+        for (number, partition) in topic.numbered_partitions() {
+            answer.partitions.push(self.describe_partition(&topic.id, number, partition));
+        }
+        if wants_operations {
+            answer.topic_authorized_operations = self.operations(&topic.name);
+        }
+        answer
+    }
+
+    fn operations(&self, topic: &str) -> i32 {
+        authorized_operations::of(self.broker, self.context, Resource::Topic(topic))
+    }
+
+    /// A partition whose log directory is offline has no leader, as in Kafka, where the controller
+    /// takes the lead away from it.
+    fn describe_partition(
+        &self,
+        topic: &Uuid,
+        number: i32,
+        partition: &PartitionRegistration,
+    ) -> MetadataResponsePartition {
+        let brokers = &self.image.brokers;
+        let is_offline_here = self.replicas.is_offline(topic, number);
+        let is_offline = |id: i32| id == self.node_id && is_offline_here;
+        let is_reachable = |id: i32| {
+            brokers.get(id).is_some_and(|b| !b.fenced && b.endpoint(self.listener).is_some())
+                && !is_offline(id)
+        };
+        let leader = partition.leader;
+        let is_stale = isolation::is_leader_stale(self.broker, topic, number, partition);
+        let error = if leader < 0 || !brokers.is_active(leader) || is_offline(leader) || is_stale {
+            ErrorCode::LeaderNotAvailable
+        } else if is_reachable(leader) {
+            ErrorCode::None
+        } else {
+            ErrorCode::ListenerNotFound
+        };
+        let leader_id = if error == ErrorCode::None { leader } else { -1 };
+        let offline = partition.replicas.iter().copied().filter(|id| !is_reachable(*id));
+        MetadataResponsePartition {
+            error_code: error.into(),
+            partition_index: number,
+            leader_id,
+            leader_epoch: partition.leader_epoch,
+            replica_nodes: partition.replicas.clone(),
+            isr_nodes: partition.isr.clone(),
+            offline_replicas: offline.collect(),
+        }
+    }
+}

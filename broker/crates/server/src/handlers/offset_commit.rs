@@ -1,0 +1,130 @@
+//! OffsetCommit: a group notes how far it has read.
+//!
+//! Topics that the client may not read, and what does not exist, are answered here; the rest goes to
+//! the coordinator, with name and id both, whichever the client gave.
+
+use broker_coordinator::group::offsets::error_response;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::image::topics::TopicsImage;
+use protocol_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::handlers::by_topic::ByTopic;
+use crate::handlers::txn_offset_commit::InTransaction;
+
+/// First version that names topics by their id.
+const VERSION_TOPIC_IDS: i16 = 10;
+
+type Answers = ByTopic<OffsetCommitResponseTopic>;
+
+/// Who commits.
+#[derive(Debug)]
+pub(super) enum Committer {
+    /// In this version of its request.
+    Consumer(i16),
+    Producer(InTransaction),
+}
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let version = context.api_version;
+    commit(broker, context, version >= VERSION_TOPIC_IDS, Committer::Consumer(version), request)
+        .await
+}
+
+pub(super) async fn commit(
+    broker: &Broker,
+    context: &RequestContext,
+    by_id: bool,
+    committer: Committer,
+    mut request: Request,
+) -> Response {
+    let group = Resource::Group(&request.group_id);
+    if !broker.allows(context, Operation::Read, group) {
+        return error_response(&request, group.denied());
+    }
+    let may_read = |topic: &str| broker.allows(context, Operation::Read, Resource::Topic(topic));
+    let image = broker.image();
+    let mut answers = ByTopic::default();
+    let mut known = Vec::with_capacity(request.topics.len());
+    for topic in std::mem::take(&mut request.topics) {
+        known.extend(resolve(&image.topics, topic, by_id, &may_read, &mut answers));
+    }
+    if known.is_empty() {
+        return Response { topics: answers.into_vec(), ..Default::default() };
+    }
+    request.topics = known;
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let mut response = match committer {
+        Committer::Consumer(version) => groups.offset_commit(version, request).await,
+        Committer::Producer(committer) => committer.commit(broker, &groups, request).await,
+    };
+    for topic in response.topics {
+        add(&mut answers, &topic.name, topic.topic_id, topic.partitions);
+    }
+    response.topics = answers.into_vec();
+    response
+}
+
+/// The part of a topic that exists; what does not is answered.
+fn resolve(
+    topics: &TopicsImage,
+    mut topic: OffsetCommitRequestTopic,
+    by_id: bool,
+    may_read: &dyn Fn(&str) -> bool,
+    answers: &mut Answers,
+) -> Option<OffsetCommitRequestTopic> {
+    let found = if by_id {
+        topics.by_id(&topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+    } else {
+        topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
+    };
+    // Who may not read does not learn whether the topic is there. One of an unknown id has no name.
+    let name = if by_id { found.ok().map(|image| &*image.name) } else { Some(&*topic.name) };
+    let found = match name {
+        Some(name) if !may_read(name) => Err(Resource::Topic(name).denied()),
+        _ => found,
+    };
+    let image = match found {
+        Ok(image) => image,
+        Err(error) => {
+            let partitions = topic.partitions.iter().map(|p| error_of(p, error)).collect();
+            add(answers, &topic.name, topic.topic_id, partitions);
+            return None;
+        }
+    };
+    topic.name = StrBytes::from(&*image.name);
+    topic.topic_id = image.id;
+    let exists = |p: &OffsetCommitRequestPartition| image.partition(p.partition_index).is_some();
+    let (known, unknown): (Vec<_>, Vec<_>) = topic.partitions.drain(..).partition(exists);
+    if !unknown.is_empty() {
+        let error = ErrorCode::UnknownTopicOrPartition;
+        let partitions = unknown.iter().map(|p| error_of(p, error)).collect();
+        add(answers, &topic.name, topic.topic_id, partitions);
+    }
+    topic.partitions = known;
+    (!topic.partitions.is_empty()).then_some(topic)
+}
+
+/// Each topic once, with all its partitions.
+fn add(
+    answers: &mut Answers,
+    name: &StrBytes,
+    topic_id: Uuid,
+    partitions: Vec<OffsetCommitResponsePartition>,
+) {
+    let new = || OffsetCommitResponseTopic { name: name.clone(), topic_id, partitions: Vec::new() };
+    answers.of(name, topic_id, new).partitions.extend(partitions);
+}
+
+fn error_of(
+    partition: &OffsetCommitRequestPartition,
+    error: ErrorCode,
+) -> OffsetCommitResponsePartition {
+    let partition_index = partition.partition_index;
+    OffsetCommitResponsePartition { partition_index, error_code: error.into() }
+}

@@ -1,0 +1,83 @@
+//! OffsetDelete: committed offsets of topics that the group does not read any more go.
+//!
+//! Topics that the client may not read, and what does not exist, are answered here.
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::image::topics::TopicsImage;
+use protocol_codec::messages::offset_delete::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponsePartition,
+    OffsetDeleteResponseTopic, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::handlers::by_topic::ByTopic;
+
+type Answers = ByTopic<OffsetDeleteResponseTopic>;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+    let group = Resource::Group(&request.group_id);
+    if !broker.allows(context, Operation::Delete, group) {
+        return Response { error_code: group.denied().into(), ..Default::default() };
+    }
+    let image = broker.image();
+    let mut answers = ByTopic::default();
+    let mut known = Vec::with_capacity(request.topics.len());
+    for topic in std::mem::take(&mut request.topics) {
+        let resource = Resource::Topic(&topic.name);
+        if !broker.allows(context, Operation::Read, resource) {
+            add(&mut answers, &topic.name, failed(&topic.partitions, resource.denied()));
+            continue;
+        }
+        known.extend(existing(&image.topics, topic, &mut answers));
+    }
+    // The group is asked even if nothing is left to delete: it may not be there.
+    request.topics = known;
+    let mut response = broker.groups().offset_delete(request).await;
+    if response.error_code == 0 {
+        for topic in std::mem::take(&mut response.topics) {
+            add(&mut answers, &topic.name, topic.partitions);
+        }
+        response.topics = answers.into_vec();
+    }
+    response
+}
+
+/// The part of a topic that exists; what does not is answered.
+fn existing(
+    topics: &TopicsImage,
+    mut topic: OffsetDeleteRequestTopic,
+    answers: &mut Answers,
+) -> Option<OffsetDeleteRequestTopic> {
+    let image = topics.by_name(&topic.name);
+    let exists = |p: &OffsetDeleteRequestPartition| {
+        image.is_some_and(|image| image.partition(p.partition_index).is_some())
+    };
+    let (known, unknown): (Vec<_>, Vec<_>) = topic.partitions.drain(..).partition(exists);
+    if !unknown.is_empty() {
+        add(answers, &topic.name, failed(&unknown, ErrorCode::UnknownTopicOrPartition));
+    }
+    topic.partitions = known;
+    (!topic.partitions.is_empty()).then_some(topic)
+}
+
+fn failed(
+    partitions: &[OffsetDeleteRequestPartition],
+    error: ErrorCode,
+) -> impl Iterator<Item = OffsetDeleteResponsePartition> {
+    partitions.iter().map(move |p| OffsetDeleteResponsePartition {
+        partition_index: p.partition_index,
+        error_code: error.into(),
+    })
+}
+
+/// Each topic once, with all its partitions.
+fn add(
+    answers: &mut Answers,
+    name: &StrBytes,
+    partitions: impl IntoIterator<Item = OffsetDeleteResponsePartition>,
+) {
+    let new = || OffsetDeleteResponseTopic { name: name.clone(), partitions: Vec::new() };
+    answers.of(name, Uuid::ZERO, new).partitions.extend(partitions);
+}

@@ -1,0 +1,230 @@
+//! OffsetFetch: how far groups have read.
+//!
+//! To version 7 a request asks for one group, at the top level; since version 8 for several.
+//! Since version 10 topics are named by their ids, which are resolved here, on the way in and,
+//! where all topics are asked for, on the way out.
+
+use std::collections::HashSet;
+
+use broker_coordinator::group::event::OffsetFetch;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use controller::image::topics::TopicsImage;
+use protocol_codec::messages::offset_fetch::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics, Request, Response,
+};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::transaction::holding;
+
+/// First version with an error for the whole group.
+const VERSION_GROUP_ERROR: i16 = 2;
+/// First version with several groups.
+const VERSION_GROUPS: i16 = 8;
+/// First version that names topics by their id.
+const VERSION_TOPIC_IDS: i16 = 10;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    if context.api_version < VERSION_GROUPS {
+        return one_group(broker, context, request).await;
+    }
+    let groups = seen(broker, context, once(request.groups), request.require_stable).await;
+    Response { groups, ..Default::default() }
+}
+
+/// Returns whether the request is for all offsets of a group, instead of the offsets of named partitions.
+pub(crate) fn requests_all_offsets(request: &Request, version: i16) -> bool {
+    if version < VERSION_GROUPS {
+        return request.topics.is_none();
+    }
+    request.groups.iter().any(|group| group.topics.is_none())
+}
+
+/// What is answered beside the offsets of a group.
+struct Rest {
+    /// No topic is named: those that the client sees are meant.
+    wants_all: bool,
+    refused: Vec<OffsetFetchResponseTopics>,
+}
+
+/// The offsets of groups, as far as the client may see them.
+async fn seen(
+    broker: &Broker,
+    context: &RequestContext,
+    groups: Vec<OffsetFetchRequestGroup>,
+    require_stable: bool,
+) -> Vec<OffsetFetchResponseGroup> {
+    let (image, by_id) = (broker.image(), context.api_version >= VERSION_TOPIC_IDS);
+    let sees = |group: &OffsetFetchRequestGroup| {
+        broker.allows(context, Operation::Describe, Resource::Group(&group.group_id))
+    };
+    let (seen, denied): (Vec<_>, Vec<_>) = groups.into_iter().partition(sees);
+    let may_describe =
+        |topic: &str| broker.allows(context, Operation::Describe, Resource::Topic(topic));
+    let mut asked = Vec::with_capacity(seen.len());
+    let mut rest = Vec::with_capacity(seen.len());
+    for group in seen {
+        let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch } = group;
+        let (wants_all, mut refused) = (topics.is_none(), Vec::new());
+        let topics =
+            topics.map(|topics| resolve(&image.topics, topics, by_id, &may_describe, &mut refused));
+        asked.push(OffsetFetch { group_id, topics, require_stable, member_id, member_epoch });
+        rest.push(Rest { wants_all, refused });
+    }
+    let mut responses = fetch(broker, asked).await;
+    for (response, Rest { wants_all, refused }) in responses.iter_mut().zip(rest) {
+        response.topics.retain(|topic| {
+            let resource = Resource::Topic(&topic.name);
+            !wants_all || broker.shows(context, Operation::Describe, resource)
+        });
+        if by_id {
+            name_by_id(&image.topics, response);
+        }
+        if response.error_code == 0 {
+            response.topics.extend(refused);
+        }
+    }
+    responses.extend(denied.into_iter().map(|OffsetFetchRequestGroup { group_id, .. }| {
+        let error_code = Resource::Group(&group_id).denied().into();
+        OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }
+    }));
+    responses
+}
+
+/// The offsets of groups; where one is kept from it, the log says by whom.
+async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResponseGroup> {
+    let unstable = ErrorCode::UnstableOffsetCommit.code();
+    let responses = broker.groups().offset_fetch(groups).await;
+    for group in &responses {
+        let kept = group.topics.iter().find_map(|topic| {
+            let kept = topic.partitions.iter().find(|one| one.error_code == unstable)?;
+            Some((&topic.name, kept.partition_index))
+        });
+        if let Some((topic, partition)) = kept {
+            holding::groups::tell(broker.transaction_context(), &group.group_id, topic, partition);
+        }
+    }
+    responses
+}
+
+/// Few bytes name a group with many offsets, or an offset with a long note: each is fetched once.
+fn once(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
+    let mut named = HashSet::new();
+    groups.retain_mut(|group| {
+        let Some(topics) = &mut group.topics else {
+            return named.insert((group.group_id.clone(), None));
+        };
+        let names_none = topics.is_empty();
+        topics.retain_mut(|OffsetFetchRequestTopics { name, topic_id, partition_indexes }| {
+            let names_none = partition_indexes.is_empty();
+            partition_indexes.retain(|partition| {
+                named.insert((group.group_id.clone(), Some((name.clone(), *topic_id, *partition))))
+            });
+            names_none || !partition_indexes.is_empty()
+        });
+        names_none || !topics.is_empty()
+    });
+    groups
+}
+
+/// Versions 1 to 7.
+async fn one_group(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let named = request.topics.as_deref().unwrap_or_default();
+    let topics = request.topics.as_ref().map(|topics| {
+        let topics = topics.iter().map(|topic| OffsetFetchRequestTopics {
+            name: topic.name.clone(),
+            topic_id: Uuid::ZERO,
+            partition_indexes: topic.partition_indexes.clone(),
+        });
+        topics.collect()
+    });
+    let group_id = request.group_id.clone();
+    let groups = once(vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }]);
+    let group = seen(broker, context, groups, request.require_stable).await;
+    let group = group.into_iter().next().unwrap_or_default();
+    let topics = if group.error_code != 0 && context.api_version < VERSION_GROUP_ERROR {
+        named.iter().map(|topic| failed(topic, group.error_code)).collect()
+    } else {
+        group.topics.into_iter().map(old_topic).collect()
+    };
+    Response { topics, error_code: group.error_code, ..Default::default() }
+}
+
+fn old_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter().map(|p| OffsetFetchResponsePartition {
+        partition_index: p.partition_index,
+        committed_offset: p.committed_offset,
+        committed_leader_epoch: p.committed_leader_epoch,
+        metadata: p.metadata,
+        error_code: p.error_code,
+    });
+    OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
+}
+
+/// Version 1 has no place for an error but the partitions.
+fn failed(topic: &OffsetFetchRequestTopic, error_code: i16) -> OffsetFetchResponseTopic {
+    let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartition {
+        partition_index: *index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some(StrBytes::default()),
+        error_code,
+    });
+    OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+}
+
+/// What is asked for of topics that the client may see, by name and id; the others are answered. An offset
+/// that was committed for a topic which is gone says nothing about one that was made again under its name.
+fn resolve(
+    topics: &TopicsImage,
+    wanted: Vec<OffsetFetchRequestTopics>,
+    by_id: bool,
+    may_describe: &dyn Fn(&str) -> bool,
+    refused: &mut Vec<OffsetFetchResponseTopics>,
+) -> Vec<OffsetFetchRequestTopics> {
+    let mut known = Vec::with_capacity(wanted.len());
+    for mut topic in wanted {
+        let found = if by_id { topics.by_id(&topic.topic_id) } else { topics.by_name(&topic.name) };
+        if by_id && found.is_none() {
+            refused.push(refuse(&topic, ErrorCode::UnknownTopicId));
+            continue;
+        }
+        let name = found.map_or_else(|| topic.name.clone(), |image| StrBytes::from(&*image.name));
+        if may_describe(&name) {
+            topic.topic_id = found.map_or(Uuid::ZERO, |image| image.id);
+            topic.name = name;
+            known.push(topic);
+        } else {
+            refused.push(refuse(&topic, Resource::Topic(&name).denied()));
+        }
+    }
+    known
+}
+
+fn refuse(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartitions {
+        partition_index: *index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some(StrBytes::default()),
+        error_code: error.into(),
+    });
+    OffsetFetchResponseTopics {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
+}
+
+/// Gives the topics of an answer their ids; those that are gone cannot be named any more.
+fn name_by_id(topics: &TopicsImage, response: &mut OffsetFetchResponseGroup) {
+    response.topics.retain_mut(|topic| {
+        if topic.topic_id == Uuid::ZERO {
+            topic.topic_id = topics.by_name(&topic.name).map_or(Uuid::ZERO, |image| image.id);
+        }
+        topic.topic_id != Uuid::ZERO
+    });
+}

@@ -1,0 +1,65 @@
+//! OffsetForLeaderEpoch: where an epoch ends, so that who read past a lost tail finds out (KIP-320).
+
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::offset_for_leader_epoch::{
+    EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopic, OffsetForLeaderTopicResult,
+    Request, Response,
+};
+
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::handlers::absent::absent_by_name;
+use crate::replication::Lookup;
+use crate::replication::replica_manager::Topics;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let replicas = broker.replicas().topics();
+    // Brokers ask too, and have no rights to single topics.
+    let is_broker = broker.shows(context, Operation::ClusterAction, Resource::Cluster);
+    let topic = |topic: &OffsetForLeaderTopic| {
+        let resource = Resource::Topic(&topic.topic);
+        let is_seen = is_broker || broker.allows(context, Operation::Describe, resource);
+        let end = |one: &OffsetForLeaderPartition| {
+            if is_seen {
+                end(broker, &replicas, &topic.topic, one)
+            } else {
+                failed(one.partition, resource.denied())
+            }
+        };
+        OffsetForLeaderTopicResult {
+            topic: topic.topic.clone(),
+            partitions: topic.partitions.iter().map(end).collect(),
+        }
+    };
+    let topics = request.topics.iter().map(topic).collect();
+    Response { topics, ..Default::default() }
+}
+
+fn failed(partition: i32, error: ErrorCode) -> EpochEndOffset {
+    EpochEndOffset { partition, error_code: error.into(), ..Default::default() }
+}
+
+fn end(
+    broker: &Broker,
+    replicas: &Topics,
+    topic: &str,
+    asked: &OffsetForLeaderPartition,
+) -> EpochEndOffset {
+    let partition = asked.partition;
+    let found = match replicas.partition(topic, partition) {
+        Lookup::Here(found) => found,
+        Lookup::NotHere | Lookup::UnknownTopic => {
+            return failed(partition, absent_by_name(&broker.image(), topic, partition));
+        }
+    };
+    match found.leader_log(asked.current_leader_epoch) {
+        Ok((log, _)) => {
+            let end = log.end_offset_for_epoch(asked.leader_epoch);
+            let (leader_epoch, end_offset) = (end.epoch, end.end_offset);
+            EpochEndOffset { partition, leader_epoch, end_offset, ..Default::default() }
+        }
+        Err(error) => failed(partition, error.error_code()),
+    }
+}

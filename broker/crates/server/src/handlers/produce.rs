@@ -1,0 +1,412 @@
+//! Produce: appends one batch to each named partition.
+//!
+//! Everything up to the append happens at once, without a task hop. Only `acks=all` waits: until
+//! what was appended is committed. The first batch of a transaction is appended later
+//! ([`transactions`]).
+
+mod acks;
+mod check;
+mod leaders;
+mod refusal;
+mod transactions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::blocking;
+use broker_common::watchdog;
+use broker_config::ValidateCompressed;
+use broker_coordinator::runtime::producer_budget::RejectedBatches;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use parking_lot::Mutex;
+use protocol_codec::messages::produce::{
+    PartitionProduceData, PartitionProduceResponse, Request, Response, TopicProduceData,
+    TopicProduceResponse,
+};
+use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
+use protocol_codec::wire::Records;
+use protocol_codec::{ApiKey, ErrorCode, StrBytes};
+use storage::{
+    Admission, AppendError, Appended, Log, ProducerBatch, Verification, VerificationGuard, together,
+};
+
+use self::acks::Acks;
+use self::check::{Checks, is_refused_unseen};
+use self::leaders::{known, name_leaders};
+use self::refusal::{Refusal, append_refused, empty_response, set_error};
+use self::transactions::{Unverified, VERSIONS};
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::handlers::absent::{absent, absent_by_name};
+use crate::replication::Partition;
+use crate::replication::produce_wait::ProduceWait;
+use crate::replication::replica_manager::TopicReplicas;
+use crate::response::{Answer, Fault, Reply};
+
+/// Kafka's admin client may write to internal topics, nobody else.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// From this version on, topics are named by their ids.
+const IDS_FROM: i16 = 13;
+
+/// The number of invalid records that one response lists. A record of a few bytes gets a message of 100 bytes or more.
+const RECORD_ERRORS_MAX: usize = 1000;
+
+/// What has become of a batch that is in order.
+enum Written {
+    Appended(Appended),
+    /// The coordinator of its transaction is to be asked first.
+    Not(VerificationGuard),
+}
+
+/// The response, unless nobody wants one.
+#[derive(Debug)]
+pub struct ProduceAnswer {
+    response: Response,
+    acks: i16,
+}
+
+impl Answer for ProduceAnswer {
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        Some(&mut self.response.throttle_time_ms)
+    }
+
+    fn is_told(&self) -> bool {
+        self.acks != 0
+    }
+
+    fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
+        if self.acks != 0 {
+            let response = crate::response::Response::encode(context, &self.response, vec![]);
+            return response.map(Reply::Response);
+        }
+        let mut partitions =
+            self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        // The producer of acks=0 learns of an error only by a closed connection.
+        if partitions.any(|partition| partition.error_code != 0) {
+            return Err(Fault::NothingToSay);
+        }
+        Ok(Reply::Nothing)
+    }
+}
+
+/// What all partitions of a request have in common.
+struct Produce<'a> {
+    broker: &'a Broker,
+    context: &'a RequestContext,
+    version: i16,
+    acks: Acks,
+    may_write_internal: bool,
+    checks: Checks,
+    wait: Option<ProduceWait>,
+    /// Batches so far: the number of a batch in `wait`.
+    count: usize,
+    /// This broker takes no more records for one of the partitions, and still leads it.
+    has_resigned: bool,
+    /// Whether a client that adds partitions to its transactions is believed.
+    first_in_transaction: Verification,
+    unverified: Vec<Unverified>,
+    record_errors_left: usize,
+}
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> ProduceAnswer {
+    let acks = request.acks;
+    let Some(wanted) = Acks::of(acks, broker.config().durability) else {
+        let response = refuse_all(&request, ErrorCode::InvalidRequiredAcks);
+        return ProduceAnswer { response, acks };
+    };
+    let followers_max = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let transactional_id = request.transactional_id.clone();
+    let may_write_as =
+        |id: &StrBytes| broker.allows(context, Operation::Write, Resource::TransactionalId(id));
+    if has_transactional(&request) && !transactional_id.as_ref().is_some_and(may_write_as) {
+        let response = refuse_all(&request, ErrorCode::TransactionalIdAuthorizationFailed);
+        return ProduceAnswer { response, acks };
+    }
+    let mut produce = Produce::new(broker, context, wanted);
+    let mut response = together(|| produce.append_all(request));
+    if !produce.unverified.is_empty() {
+        let _first = context.connection.hold();
+        // Boxed: other requests do not carry the room for this.
+        Box::pin(produce.verify(transactional_id.unwrap_or_default(), &mut response)).await;
+    }
+    produce.wait(followers_max, &mut response).await;
+    name_leaders(broker, context, &mut response);
+    ProduceAnswer { response, acks }
+}
+
+/// Handles a request that this broker has created itself. No ACL applies; all other checks do.
+pub async fn handle_internal(broker: &Broker, version: i16, request: Request) -> Response {
+    let context = RequestContext::internal(ApiKey::Produce, version);
+    handle(broker, &context, request).await.response
+}
+
+/// Whether a batch belongs to a transaction. What cannot be read is refused later.
+fn has_transactional(request: &Request) -> bool {
+    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    batches.any(|data| match &data.records {
+        Some(Records::Memory(records)) => {
+            BatchHeader::read(records).is_ok_and(|header| header.attributes.is_transactional())
+        }
+        _ => false,
+    })
+}
+
+/// The same error for every partition.
+fn refuse_all(request: &Request, code: ErrorCode) -> Response {
+    let refuse = |data: &PartitionProduceData| {
+        let mut partition = empty_response(data.index);
+        set_error(&mut partition, code, None);
+        partition
+    };
+    let responses = request.topic_data.iter().map(|topic| TopicProduceResponse {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partition_responses: topic.partition_data.iter().map(refuse).collect(),
+    });
+    Response { responses: responses.collect(), ..Default::default() }
+}
+
+impl<'a> Produce<'a> {
+    fn new(broker: &'a Broker, context: &'a RequestContext, acks: Acks) -> Self {
+        let config = broker.config();
+        let compressed = match config.validate_compressed {
+            ValidateCompressed::Full => CompressedCheck::Records,
+            ValidateCompressed::Header => CompressedCheck::Header,
+        };
+        let version = context.api_version;
+        Self {
+            broker,
+            context,
+            version,
+            acks,
+            may_write_internal: context.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
+            checks: Checks { version, compressed, now_ms: broker.clock().wall_ms(), unpacked: 0 },
+            wait: None,
+            count: 0,
+            has_resigned: false,
+            first_in_transaction: VERSIONS.unasked(version, &config),
+            unverified: Vec::new(),
+            record_errors_left: RECORD_ERRORS_MAX,
+        }
+    }
+
+    fn append_all(&mut self, request: Request) -> Response {
+        let broker = self.broker;
+        let topics = broker.replicas().topics();
+        let mut response = Response::default();
+        response.responses.reserve_exact(request.topic_data.len());
+        for topic in request.topic_data {
+            let by_id = self.version >= IDS_FROM;
+            let found =
+                if by_id { topics.by_id(&topic.topic_id) } else { topics.by_name(&topic.name) };
+            let is_denied = match found {
+                Some(found) => !self.may_write(&found.name),
+                None => self.is_denied_elsewhere(&topic),
+            };
+            let mut answer = TopicProduceResponse {
+                name: topic.name,
+                topic_id: topic.topic_id,
+                partition_responses: Vec::with_capacity(topic.partition_data.len()),
+            };
+            for data in topic.partition_data {
+                let mut partition = empty_response(data.index);
+                let appended = if is_denied {
+                    Err(ErrorCode::TopicAuthorizationFailed.into())
+                } else if let Some(topic) = found {
+                    self.append(topic, &data)
+                } else {
+                    Err(self.unknown(&answer, data.index).into())
+                };
+                let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
+                self.note(&mut partition, appended, bytes);
+                self.count += 1;
+                answer.partition_responses.push(partition);
+            }
+            response.responses.push(answer);
+        }
+        response
+    }
+
+    fn may_write(&self, topic: &str) -> bool {
+        self.context.connection.is_internal()
+            || self.broker.allows(self.context, Operation::Write, Resource::Topic(topic))
+    }
+
+    /// Whether he may not write to a topic that has no replica here, if there is one: he does not learn then
+    /// whether it is there. One that is named by an unknown id has no name.
+    fn is_denied_elsewhere(&self, topic: &TopicProduceData) -> bool {
+        if self.version < IDS_FROM {
+            return !self.may_write(&topic.name);
+        }
+        let image = self.broker.image();
+        image.topics.by_id(&topic.topic_id).is_some_and(|found| !self.may_write(&found.name))
+    }
+
+    /// Waits until what was appended is committed, and says what is not.
+    async fn wait(&mut self, followers_max: Duration, response: &mut Response) {
+        if self.has_resigned {
+            // Before that the client would only hear that this broker leads.
+            self.broker.replicas().handover().settled().await;
+        }
+        let Some(wait) = self.wait.take() else { return };
+        let failed = wait.failed(followers_max).await;
+        let answers =
+            response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
+        let mut answers: Vec<_> = answers.collect();
+        for (number, error) in failed {
+            if let Some(partition) = answers.get_mut(number) {
+                set_error(partition, error.error_code(), Some(error.to_string()));
+            }
+        }
+    }
+
+    /// What has become of a batch. `None`: that is not decided yet.
+    fn note(
+        &self,
+        partition: &mut PartitionProduceResponse,
+        appended: Result<Option<Appended>, Refusal>,
+        bytes: u64,
+    ) {
+        match appended {
+            Ok(Some(appended)) => {
+                partition.base_offset = appended.base_offset;
+                partition.log_append_time_ms = appended.log_append_time_ms;
+                partition.log_start_offset = appended.log_start_offset;
+            }
+            Ok(None) => {}
+            Err(refusal) => {
+                let metrics = self.broker.metrics();
+                metrics.topics.produce_failed(None, bytes);
+                metrics.requests.record_errors(ApiKey::Produce, refusal.code, 1);
+                refusal.write_to(partition);
+            }
+        }
+    }
+
+    /// Of a topic that has no replica here.
+    fn unknown(&self, topic: &TopicProduceResponse, partition: i32) -> ErrorCode {
+        let image = self.broker.image();
+        match known(&image, self.version, &topic.name, &topic.topic_id) {
+            None if self.version >= IDS_FROM => ErrorCode::UnknownTopicId,
+            topic => absent(topic, partition),
+        }
+    }
+
+    fn append(
+        &mut self,
+        topic: &Arc<TopicReplicas>,
+        data: &PartitionProduceData,
+    ) -> Result<Option<Appended>, Refusal> {
+        if !self.may_write_internal && is_internal(&topic.name) {
+            return Err(ErrorCode::InvalidTopicException.into());
+        }
+        if watchdog::is_abandoned() {
+            // The disk blocked an earlier batch of this request, and the client has retried all of them since.
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
+        let absent = || absent_by_name(&self.broker.image(), &topic.name, data.index);
+        let partition = topic.partition(data.index).ok_or_else(absent)?;
+        let (log, leadership) = partition.leader_log(-1)?;
+        let Some(Records::Memory(records)) = &data.records else {
+            return Err(RecordError::NoBatch.code().into());
+        };
+        let config = log.config();
+        if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
+            return Err(Refusal::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
+        }
+        let batch = match self.checks.batch(records, &config) {
+            Ok(batch) => batch,
+            Err(error) => {
+                let refusal = Refusal::of_records(
+                    &error,
+                    partition.topic_partition(),
+                    &mut self.record_errors_left,
+                );
+                let is_unseen = is_refused_unseen(&error);
+                return Err(if is_unseen { refusal } else { refusal.with_log_start(log) });
+            }
+        };
+        let (epoch, verification) = (leadership.epoch, self.first_in_transaction);
+        match self.write((partition, log), &batch, epoch, verification, self.count)? {
+            Written::Appended(appended) => Ok(Some(appended)),
+            Written::Not(guard) => {
+                let (number, partition) = (self.count, partition.clone());
+                let leader_epoch = leadership.epoch;
+                self.unverified.push(Unverified { number, partition, leader_epoch, batch, guard });
+                Ok(None)
+            }
+        }
+    }
+
+    /// Charges the state of a producer that `partition` does not know to the client's principal.
+    fn admit_new_producer(
+        &self,
+        partition: &Partition,
+        batch: &ProducerBatch,
+    ) -> Result<(), String> {
+        let (broker, connection) = (self.broker, &self.context.connection);
+        let charge = || {
+            let producers = broker.log_manager().producer_count();
+            broker.groups().config().budget.producers.try_charge(connection.principal(), producers)
+        };
+        let key = (partition.topic_id(), partition.topic_partition().partition);
+        let rejected_batches = connection.extensions.get::<Mutex<RejectedBatches>>();
+        let admitted = rejected_batches.lock().admit(key, batch, charge);
+        admitted.map_err(|error| error.to_string())
+    }
+
+    /// Appends a batch that was checked, and waits for it later.
+    fn write(
+        &mut self,
+        (partition, log): (&Arc<Partition>, &Arc<Log>),
+        batch: &ValidatedBatch,
+        leader_epoch: i32,
+        verification: Verification,
+        number: usize,
+    ) -> Result<Written, Refusal> {
+        let (acks, now_ms) = (self.acks.of_log(), self.checks.now_ms);
+        let admit_new = |first: &ProducerBatch| self.admit_new_producer(partition, first);
+        let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
+            let admission = Admission { verification, new_producer: Some(&admit_new) };
+            partition.append(log, batch, admission, leader_epoch, acks, now_ms)
+        });
+        let appended = match appended {
+            Ok(appended) => appended,
+            Err(AppendError::Unverified(guard)) => return Ok(Written::Not(guard)),
+            Err(ref error @ AppendError::NewProducer(_)) => {
+                self.broker.groups().config().budget.count_rejection();
+                tracing::warn!(principal = %self.context.connection.principal(), "{error}");
+                let refusal = Refusal::from(error.error_code()).with_message(error.to_string());
+                return Err(refusal.with_log_start(log));
+            }
+            Err(error) => {
+                self.has_resigned |= matches!(error, AppendError::NotLeader { .. });
+                let refusal = append_refused(partition, &error);
+                // Kafka rejects a fenced transactional batch during verification, without the log start offset.
+                let is_fenced = refusal.code == ErrorCode::InvalidProducerEpoch
+                    && batch.header().attributes.is_transactional();
+                return Err(if is_fenced { refusal } else { refusal.with_log_start(log) });
+            }
+        };
+        if !appended.duplicate {
+            let metrics = self.broker.metrics();
+            let records = u64::try_from(batch.header().records_count).unwrap_or(0);
+            metrics.topics.produced(partition.counters(), records, batch.size() as u64);
+        }
+        let end = appended.last_offset + 1;
+        if self.acks.is_all() && partition.has_followers() {
+            let wait = self.wait.get_or_insert_default();
+            wait.add_followed((partition, log), end, leader_epoch, number);
+        } else if self.acks == Acks::AllDurable {
+            self.wait.get_or_insert_default().add(log, end, leader_epoch, number);
+        }
+        Ok(Written::Appended(appended))
+    }
+}
+
+/// The internal topics of Kafka: only coordinators write to them.
+pub fn is_internal(topic: &str) -> bool {
+    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+}

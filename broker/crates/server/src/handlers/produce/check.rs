@@ -1,0 +1,123 @@
+//! Checks the batches of a request before they are appended.
+
+use broker_common::blocking;
+use bytes::Bytes;
+use protocol_codec::records::{
+    BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
+    validate_produce,
+};
+use storage::{CompressionType, LogConfig, TimestampType};
+
+/// What a request may unpack to before the rest of it is long: a millisecond's work.
+const UNPACKED_INLINE_MAX: usize = 1 << 20;
+
+/// Compressed records are often this many times as long. What is more is found out.
+const RATIO: usize = 4;
+
+/// Checks the batches of one request.
+pub(super) struct Checks {
+    pub(super) version: i16,
+    pub(super) compressed: CompressedCheck,
+    pub(super) now_ms: i64,
+    /// What the batches so far have unpacked to.
+    pub(super) unpacked: usize,
+}
+
+impl Checks {
+    /// Checks a batch: at once while the request unpacks to little, where blocking is allowed from
+    /// then on. How much it is shows only on the way.
+    pub(super) fn batch(
+        &mut self,
+        records: &Bytes,
+        config: &LogConfig,
+    ) -> Result<ValidatedBatch, RecordError> {
+        let now_ms = self.now_ms;
+        let mut rules = produce_rules(config, self.version, self.compressed);
+        let left = UNPACKED_INLINE_MAX.saturating_sub(self.unpacked);
+        let work = Work::of(records, &rules, left);
+        let mut checked = match work {
+            Work::Short => {
+                rules.decompressed_budget = left;
+                validate_produce(records, &rules, now_ms)
+            }
+            Work::Long => blocking::allow(|| validate_produce(records, &rules, now_ms)),
+            Work::Heavy => blocking::allow_heavy(|| validate_produce(records, &rules, now_ms)),
+        };
+        let has_unpacked = !matches!(checked, Err(RecordError::Records(ReadError::Decompress(_))));
+        if work == Work::Short && !has_unpacked {
+            rules.decompressed_budget = usize::MAX;
+            checked = blocking::allow(|| validate_produce(records, &rules, now_ms));
+        }
+        let unpacked = checked.as_ref().map_or(left, ValidatedBatch::decompressed_bytes);
+        self.unpacked = self.unpacked.saturating_add(unpacked);
+        checked
+    }
+}
+
+/// What it takes to check a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    /// Little, unless it unpacks to more than its size lets expect.
+    Short,
+    Long,
+    /// It is compressed anew: all of its records are in memory meanwhile.
+    Heavy,
+}
+
+impl Work {
+    /// `left`: what the request may still unpack to before the work is long.
+    fn of(records: &Bytes, rules: &ProduceRules, left: usize) -> Self {
+        let may_be_long = records.len().saturating_mul(RATIO) > left;
+        if !may_be_long && rules.compression.is_none() {
+            // The header is read once more only where it decides.
+            return Self::Short;
+        }
+        let compression = BatchView::read(records)
+            .map_or(Ok(Compression::None), |batch| batch.header().attributes.compression());
+        if rules.compression.is_some_and(|(kind, _)| Ok(kind) != compression) {
+            Self::Heavy
+        } else if may_be_long && compression != Ok(Compression::None) {
+            Self::Long
+        } else {
+            Self::Short
+        }
+    }
+}
+
+/// What Kafka refuses before it looks at the partition.
+pub(super) fn is_refused_unseen(error: &RecordError) -> bool {
+    matches!(
+        error,
+        RecordError::NoBatch
+            | RecordError::OldMagic
+            | RecordError::ManyBatches
+            | RecordError::Compression(_)
+    )
+}
+
+fn produce_rules(config: &LogConfig, version: i16, validate: CompressedCheck) -> ProduceRules {
+    let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
+    let compression = match config.compression_type {
+        CompressionType::Producer => None,
+        CompressionType::Uncompressed => Some((Compression::None, None)),
+        CompressionType::Gzip => Some((Compression::Gzip, Some(config.compression_gzip_level))),
+        CompressionType::Snappy => Some((Compression::Snappy, None)),
+        CompressionType::Lz4 => Some((Compression::Lz4, None)),
+        CompressionType::Zstd => Some((Compression::Zstd, Some(config.compression_zstd_level))),
+    };
+    ProduceRules {
+        produce_version: version,
+        max_message_bytes: size(config.max_message_bytes),
+        timestamp_type: match config.message_timestamp_type {
+            TimestampType::CreateTime => protocol_codec::records::TimestampType::CreateTime,
+            TimestampType::LogAppendTime => protocol_codec::records::TimestampType::LogAppendTime,
+        },
+        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
+        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
+        compacted: config.cleanup_policy.compact,
+        max_record_bytes: size(config.max_decompressed_message_bytes),
+        compressed_check: validate,
+        compression,
+        ..ProduceRules::default()
+    }
+}

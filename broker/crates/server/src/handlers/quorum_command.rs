@@ -1,0 +1,23 @@
+//! QuorumCommand: another node has the active controller decide a change of the metadata.
+
+use broker_security::context::RequestContext;
+use bytes::Bytes;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::quorum_command::{Request, Response};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let refuse = |error: ErrorCode| Response { error_code: error.into(), outcome: Bytes::new() };
+    let identity = broker.identity();
+    if identity.cluster_id().is_none_or(|id| **id != *request.cluster_id) {
+        return refuse(ErrorCode::InconsistentClusterId);
+    }
+    match broker.controller().decide_forwarded(request.command).await {
+        Ok(outcome) => Response { error_code: ErrorCode::None.into(), outcome },
+        Err(error) => {
+            tracing::warn!(peer = %context.connection.peer, node_id = request.from_node, "{error}");
+            refuse(ErrorCode::InvalidRequest)
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! QuorumMessages: messages of the raft protocol from another voter.
+
+use broker_security::context::RequestContext;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::quorum_messages::{Request, Response};
+
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
+    let identity = broker.identity();
+    let is_of_cluster = identity.cluster_id().is_some_and(|id| **id == *request.cluster_id);
+    let error = if !is_of_cluster {
+        ErrorCode::InconsistentClusterId
+    } else if request.to_node != broker.node_id() {
+        ErrorCode::UnknownControllerId
+    } else {
+        broker.controller().receive(request.from_node, request.messages);
+        ErrorCode::None
+    };
+    Response { error_code: error.into() }
+}

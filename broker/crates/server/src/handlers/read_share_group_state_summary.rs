@@ -1,0 +1,49 @@
+//! ReadShareGroupStateSummary: the group coordinator learns how far a share group is in partitions.
+
+use broker_coordinator::share::coordinator::event::Question;
+use broker_security::context::RequestContext;
+use protocol_codec::messages::read_share_group_state_summary::{
+    PartitionResult, ReadStateSummaryResult, Request, Response,
+};
+
+use super::share_state::{Asked, told};
+use crate::broker::Broker;
+use crate::response::ToBroker;
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> ToBroker<Response> {
+    let Request { group_id, topics } = request;
+    let asked = Asked::new(broker, context, &group_id);
+    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
+    let mut results = Vec::with_capacity(topics.len());
+    for topic in topics {
+        let topic_id = topic.topic_id;
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for one in topic.partitions {
+            let partition = one.partition;
+            let summary = match asked.about(topic_id, partition, &Question::Summarize) {
+                Ok(key) => asked.coordinator().summarize(&key).await,
+                Err(refusal) => Err(refusal),
+            };
+            partitions.push(match summary {
+                Ok(summary) => PartitionResult {
+                    partition,
+                    state_epoch: summary.state_epoch,
+                    leader_epoch: summary.leader_epoch,
+                    start_offset: summary.start_offset,
+                    delivery_complete_count: summary.complete_count,
+                    ..Default::default()
+                },
+                Err(refusal) => {
+                    let (error_code, error_message) = told(refusal);
+                    PartitionResult { partition, error_code, error_message, ..Default::default() }
+                }
+            });
+        }
+        results.push(ReadStateSummaryResult { topic_id, partitions });
+    }
+    asked.answer(Response { results })
+}

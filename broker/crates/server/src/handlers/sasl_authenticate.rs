@@ -1,0 +1,30 @@
+//! SaslAuthenticate: a message of the mechanism that the client has chosen.
+
+use broker_security::authenticator::answers;
+use broker_security::context::RequestContext;
+use protocol_codec::messages::sasl_authenticate::{Request, Response};
+
+use crate::broker::Broker;
+use crate::response::MaybeLast;
+use crate::response::{Answered, Fault, Reply};
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> MaybeLast<Response> {
+    let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
+    MaybeLast(answers::authenticate(broker.authenticator(), client, wall_ms, request).await)
+}
+
+/// Answers a message without a request around it, as it comes after version 0 of SaslHandshake.
+pub async fn bare_message(
+    broker: &Broker,
+    context: &RequestContext,
+    message: &[u8],
+) -> Result<Answered, Fault> {
+    let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
+    let answer = answers::bare_message(broker.authenticator(), client, wall_ms, message).await;
+    let answer = answer.ok_or(Fault::Refused(None))?;
+    Ok(Reply::Response(crate::response::Response::bare(&answer)).into())
+}

@@ -1,0 +1,17 @@
+//! SaslHandshake: the client names the mechanism by which he will say who he is.
+
+use broker_security::authenticator::answers;
+use broker_security::context::RequestContext;
+use protocol_codec::messages::sasl_handshake::{Request, Response};
+
+use crate::broker::Broker;
+use crate::response::MaybeLast;
+
+pub async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> MaybeLast<Response> {
+    let (client, version) = (&context.connection, context.api_version);
+    MaybeLast(answers::handshake(broker.authenticator(), client, version, request).await)
+}

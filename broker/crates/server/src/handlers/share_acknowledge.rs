@@ -1,0 +1,82 @@
+//! ShareAcknowledge: a member of a share group says what became of records (KIP-932). Answered when it counts.
+
+use broker_security::context::RequestContext;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::share_acknowledge::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, Request, Response, ShareAcknowledgeTopicResponse,
+};
+
+use super::share_partition::{Lookup, ack_batches, member, settled};
+use crate::broker::Broker;
+use crate::share::session::{FINAL_EPOCH, Member};
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
+    let opened = member.and_then(|member| {
+        let sessions = broker.shares().sessions();
+        let (owner, now_ms) = (context.connection.principal(), broker.clock().monotonic_ms());
+        sessions.acknowledge(owner, &member, request.share_session_epoch, now_ms).map(|()| member)
+    });
+    match opened {
+        Ok(member) => acknowledge(broker, context, &member, request).await,
+        Err(error) => Response { error_code: error.into(), ..Default::default() },
+    }
+}
+
+async fn acknowledge(
+    broker: &Broker,
+    context: &RequestContext,
+    member: &Member,
+    request: Request,
+) -> Response {
+    let mut lookup = Lookup::new(broker, context);
+    let may_renew = request.is_renew_ack;
+    let mut said = Vec::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let place = (topic.topic_id, partition.partition_index);
+            let batches = ack_batches!(partition.acknowledgement_batches);
+            said.push((place, lookup.acknowledge(member, place, &batches, may_renew)));
+        }
+    }
+    let acquisition_lock_timeout_ms = lookup.lock_timeout_ms(&member.group);
+    let mut response = Response { acquisition_lock_timeout_ms, ..Default::default() };
+    for (place, said) in said {
+        let (error, error_message) = settled(said).await;
+        let mut data = PartitionData {
+            partition_index: place.1,
+            error_code: error.into(),
+            error_message,
+            ..Default::default()
+        };
+        if error == ErrorCode::NotLeaderOrFollower
+            && let Some(now) = lookup.leadership(place)
+        {
+            data.current_leader =
+                LeaderIdAndEpoch { leader_id: now.leader, leader_epoch: now.epoch };
+            name_node(&mut response, &lookup, now.leader);
+        }
+        let topics = &mut response.responses;
+        match topics.iter_mut().find(|topic| topic.topic_id == place.0) {
+            Some(topic) => topic.partitions.push(data),
+            None => topics
+                .push(ShareAcknowledgeTopicResponse { topic_id: place.0, partitions: vec![data] }),
+        }
+    }
+    if request.share_session_epoch == FINAL_EPOCH {
+        broker.shares().sessions().end(context.connection.principal(), member);
+        broker.shares().release(member);
+    }
+    response
+}
+
+fn name_node(response: &mut Response, lookup: &Lookup<'_>, node_id: i32) {
+    if response.node_endpoints.iter().any(|node| node.node_id == node_id) {
+        return;
+    }
+    let listener = &lookup.context.connection.listener;
+    if let Some(at) = lookup.broker.endpoint(node_id, listener) {
+        let node = NodeEndpoint { node_id, host: at.host, port: at.port, rack: at.rack };
+        response.node_endpoints.push(node);
+    }
+}

@@ -1,0 +1,28 @@
+//! ShareGroupDescribe: share groups with their members, and who has what.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::share_group_describe::{DescribedGroup, Request, Response};
+
+use super::group_describe::{HIDDEN, describe, hide_topics};
+use crate::broker::Broker;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let Request { group_ids, include_authorized_operations } = request;
+    let ask = async |ids| {
+        let mut groups = broker.groups().describe_share_groups(ids).await;
+        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        groups
+    };
+    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    Response { groups, ..Default::default() }
+}
+
+fn topics(group: &DescribedGroup) -> HashSet<&StrBytes> {
+    let assigned = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+    let assigned = assigned.map(|topic| &topic.topic_name);
+    let named = group.members.iter().flat_map(|member| &member.subscribed_topic_names);
+    assigned.chain(named).collect()
+}

@@ -1,0 +1,15 @@
+//! The error messages of DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
+
+use broker_coordinator::group::share::states::StatesError;
+use protocol_codec::StrBytes;
+
+use crate::error_mapping::default_message;
+
+/// Returns Kafka's message for an error that concerns the whole group.
+pub(super) fn group_message(error: StatesError, group: &str) -> Option<StrBytes> {
+    match error {
+        StatesError::NotFound => Some(format!("Group {group} not found.").into()),
+        StatesError::NotShareGroup => Some(format!("Group {group} is not a share group.").into()),
+        StatesError::Other(code) => default_message(code),
+    }
+}

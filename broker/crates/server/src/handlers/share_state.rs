@@ -1,0 +1,95 @@
+//! What the five APIs have in common by which brokers ask a share coordinator about partitions.
+
+use broker_coordinator::share::coordinator::ShareCoordinator;
+use broker_coordinator::share::coordinator::event::{Question, Refusal};
+use broker_coordinator::share::coordinator::stamp::Stamp;
+use broker_coordinator::share::key::ShareKey;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::error_mapping::default_message;
+use crate::response::ToBroker;
+
+/// One request about a share group.
+#[derive(Debug)]
+pub(super) struct Asked<'a> {
+    broker: &'a Broker,
+    group_id: &'a StrBytes,
+    /// Who asks is a broker.
+    is_allowed: bool,
+}
+
+impl<'a> Asked<'a> {
+    pub(super) fn new(
+        broker: &'a Broker,
+        context: &RequestContext,
+        group_id: &'a StrBytes,
+    ) -> Self {
+        let is_allowed = broker.allows(context, Operation::ClusterAction, Resource::Cluster);
+        Self { broker, group_id, is_allowed }
+    }
+
+    pub(super) fn coordinator(&self) -> &ShareCoordinator {
+        self.broker.shares().coordinator()
+    }
+
+    /// Returns the topics to process. Like Kafka, the broker sends an empty response if the group ID is empty or
+    /// `is_invalid` returns true for a topic.
+    pub(super) fn topics<T>(&self, topics: Vec<T>, is_invalid: impl Fn(&T) -> bool) -> Vec<T> {
+        let is_ignored = self.group_id.is_empty() || topics.iter().any(is_invalid);
+        if is_ignored && self.is_allowed { Vec::new() } else { topics }
+    }
+
+    /// Authorizes and validates `question`, and returns the key of its share partition.
+    pub(super) fn about(
+        &self,
+        topic: Uuid,
+        partition: i32,
+        question: &Question,
+    ) -> Result<ShareKey, Refusal> {
+        let (leader_epoch, state_epoch) = match *question {
+            Question::Initialize { state_epoch, .. } => (0, state_epoch),
+            Question::Read { leader_epoch } => (leader_epoch, 0),
+            Question::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
+            Question::Summarize | Question::Delete => (0, 0),
+        };
+        match () {
+            () if !self.is_allowed => Err(Resource::Cluster.denied().into()),
+            () if partition < 0 => Err(invalid("The partition id cannot be a negative number.")),
+            () if leader_epoch < 0 => Err(invalid("The leader epoch cannot be a negative number.")),
+            () if state_epoch < 0 => Err(invalid("The state epoch cannot be a negative number.")),
+            () => Ok(ShareKey::new(self.group_id, topic, partition)),
+        }
+    }
+
+    /// Changes something there. The error, as these answers say it.
+    pub(super) async fn change(
+        &self,
+        topic: Uuid,
+        partition: i32,
+        question: Question,
+        stamp: Option<Stamp>,
+    ) -> (i16, Option<StrBytes>) {
+        let done = match self.about(topic, partition, &question) {
+            Ok(key) => self.coordinator().change(&key, question, stamp).await,
+            Err(refusal) => Err(refusal),
+        };
+        done.map_or_else(told, |()| (ErrorCode::None.into(), None))
+    }
+
+    pub(super) fn answer<R>(&self, response: R) -> ToBroker<R> {
+        ToBroker { response, is_allowed: self.is_allowed }
+    }
+}
+
+fn invalid(message: &'static str) -> Refusal {
+    Refusal { error: ErrorCode::InvalidRequest, message: Some(message) }
+}
+
+/// An error as these answers say it.
+pub(super) fn told(refusal: Refusal) -> (i16, Option<StrBytes>) {
+    let message = refusal.message.map(StrBytes::from_static);
+    (refusal.error.into(), message.or_else(|| default_message(refusal.error)))
+}

@@ -1,0 +1,40 @@
+//! StreamsGroupDescribe: groups of KIP-1071, with their topology, and who runs what.
+
+use std::collections::HashSet;
+
+use broker_security::context::RequestContext;
+use controller::image::features::STREAMS_VERSION;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::streams_group_describe::{DescribedGroup, Request, Response};
+
+use super::group_describe::{describe, hide_topics, unsupported};
+use super::group_heartbeat::is_enabled;
+use crate::broker::Broker;
+
+/// Kafka's words.
+const HIDDEN: &str =
+    "The described group uses topics that the client is not authorized to describe.";
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let Request { group_ids, include_authorized_operations, .. } = request;
+    if !is_enabled(broker, STREAMS_VERSION) {
+        return Response { groups: unsupported(group_ids), ..Default::default() };
+    }
+    let ask = async |ids| {
+        let mut groups = broker.groups().describe_streams_groups(ids).await;
+        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        groups
+    };
+    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    Response { groups, ..Default::default() }
+}
+
+fn topics(group: &DescribedGroup) -> HashSet<&StrBytes> {
+    let parts = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    let topics = parts.flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        named.chain(internal.map(|topic| &topic.name))
+    });
+    topics.collect()
+}

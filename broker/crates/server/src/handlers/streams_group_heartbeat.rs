@@ -1,0 +1,146 @@
+//! StreamsGroupHeartbeat: a member of an application of Kafka Streams joins, stays in or leaves a group whose tasks
+//! the broker assigns (KIP-1071). Internal topics that are missing are made here, as the user who asks.
+
+use std::collections::BTreeSet;
+
+use broker_coordinator::group::event::StreamsAnswer;
+use broker_coordinator::group::streams::assigning::{MISSING_CLIENT_TAGS, MISSING_INTERNAL_TOPICS};
+use broker_security::context::RequestContext;
+use controller::image::features::STREAMS_VERSION;
+use controller::state::topic_name;
+use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology::TopicInfo;
+use protocol_codec::messages::create_topics::{self, CreatableTopic, CreatableTopicConfig};
+use protocol_codec::messages::streams_group_heartbeat::{Request, Response, Topology};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::group_heartbeat::{admit, admit_topics, client};
+use crate::broker::Broker;
+use crate::handlers::create_topics as creation;
+use crate::handlers::produce::is_internal;
+
+/// From this version on a lag has 64 bits, in another field.
+const VERSION_LONG_LAG: i16 = 1;
+
+/// The first version with the status MISSING_CLIENT_TAGS. Older clients fail on a status that they do not know.
+const VERSION_CLIENT_TAGS: i16 = 1;
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    if let Err(error) = admit(broker, context, STREAMS_VERSION, &request.group_id) {
+        return refused(error, None);
+    }
+    let topics = request.topology.as_ref().map(topics_of).unwrap_or_default();
+    if let Some(message) = illegal_topics(&topics) {
+        return refused(ErrorCode::StreamsInvalidTopology, Some(message));
+    }
+    if let Err(error) = admit_topics(broker, context, topics.iter().copied()) {
+        return refused(error, None);
+    }
+    let (client, connection) = (client(context), context.connection.id);
+    let groups = broker.groups().on_behalf_of(context.connection.principal());
+    let answer = groups.streams_group_heartbeat(client, connection, request).await;
+    let StreamsAnswer { mut response, missing } = answer;
+    if !missing.is_empty() {
+        create(broker, context, &missing, &mut response).await;
+    }
+    if context.api_version < VERSION_CLIENT_TAGS
+        && let Some(status) = &mut response.status
+    {
+        status.retain(|status| status.status_code != MISSING_CLIENT_TAGS);
+    }
+    if context.api_version >= VERSION_LONG_LAG {
+        response.acceptable_recovery_lag_legacy = 0;
+    }
+    response
+}
+
+fn refused(error: ErrorCode, message: Option<String>) -> Response {
+    let error_message = message.map(StrBytes::from);
+    Response { error_code: error.into(), error_message, ..Response::default() }
+}
+
+/// All topics that the application reads or keeps for itself.
+fn topics_of(topology: &Topology) -> BTreeSet<&str> {
+    let parts = topology.subtopologies.iter();
+    let topics = parts.flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        named.chain(internal.map(|topic| &topic.name)).map(|name| &**name)
+    });
+    topics.collect()
+}
+
+fn illegal_topics(topics: &BTreeSet<&str>) -> Option<String> {
+    let those = |is_wrong: fn(&str) -> bool| {
+        let wrong: Vec<&str> = topics.iter().copied().filter(|topic| is_wrong(topic)).collect();
+        (!wrong.is_empty()).then(|| wrong.join(","))
+    };
+    if let Some(names) = those(is_internal) {
+        return Some(format!(
+            "Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited."
+        ));
+    }
+    let names = those(|topic| topic_name::invalid_reason(topic).is_some())?;
+    Some(format!("Topic names {names} are not valid topic names."))
+}
+
+/// Makes the topics, or says in the answer's status why they cannot be made. The next heartbeat finds them.
+async fn create(
+    broker: &Broker,
+    context: &RequestContext,
+    missing: &[TopicInfo],
+    response: &mut Response,
+) {
+    let request = create_topics::Request {
+        topics: missing.iter().map(creatable).collect(),
+        ..create_topics::Request::default()
+    };
+    // The mutation quota rejects the topics in every version, because a throttled heartbeat could expire the member.
+    let created = creation::create(broker, context, 0, request).await;
+    // Another member may have been first.
+    let is_there =
+        |code: i16| [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from).contains(&code);
+    let failed: Vec<_> =
+        created.topics.into_iter().filter(|topic| !is_there(topic.error_code)).collect();
+    let denied = i16::from(ErrorCode::TopicAuthorizationFailed);
+    let (denied, failed): (Vec<_>, Vec<_>) =
+        failed.into_iter().partition(|topic| topic.error_code == denied);
+    let mut reasons = Vec::new();
+    if !denied.is_empty() {
+        let names: Vec<&str> = denied.iter().map(|topic| &*topic.name).collect();
+        reasons.push(format!("Unauthorized to CREATE on topics {}.", names.join(", ")));
+    }
+    if !failed.is_empty() {
+        let causes = failed.iter().map(|topic| {
+            let cause = topic.error_message.as_deref().unwrap_or("the topic cannot be created");
+            format!("{} ({cause})", topic.name)
+        });
+        let causes: Vec<_> = causes.collect();
+        reasons.push(format!("Creation failed: {}.", causes.join(", ")));
+    }
+    let mut status = response.status.iter_mut().flatten();
+    if let Some(status) = status.find(|one| one.status_code == MISSING_INTERNAL_TOPICS) {
+        for reason in reasons {
+            status.status_detail = StrBytes::from(format!("{}; {reason}", status.status_detail));
+        }
+    }
+}
+
+fn creatable(topic: &TopicInfo) -> CreatableTopic {
+    let configs = topic.topic_configs.iter();
+    let configs = configs.map(|config| CreatableTopicConfig {
+        name: config.key.clone(),
+        value: Some(config.value.clone()),
+    });
+    CreatableTopic {
+        name: topic.name.clone(),
+        num_partitions: topic.partitions,
+        // 0: as the broker has it by default.
+        replication_factor: if topic.replication_factor > 0 {
+            topic.replication_factor
+        } else {
+            -1
+        },
+        configs: configs.collect(),
+        ..CreatableTopic::default()
+    }
+}

@@ -1,0 +1,157 @@
+//! TxnOffsetCommit: offsets that count when a producer's transaction is committed.
+//!
+//! As with Produce, the first one of a transaction is taken only once its coordinator says that the partition
+//! of the group belongs to it (KIP-890).
+
+use std::collections::BTreeSet;
+
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::group::event::TxnCommit;
+use broker_coordinator::group::offsets::error_response;
+use broker_coordinator::transaction::event::Add;
+use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use protocol_codec::messages::offset_commit::{
+    self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use protocol_codec::messages::txn_offset_commit::{
+    Request, Response, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+use storage::Verification;
+
+use super::offset_commit::{Committer, commit};
+use crate::broker::Broker;
+use crate::error_mapping::ToErrorCode;
+use crate::transaction::verification::{ASKED_MAX, TransactionalApi, ask};
+
+/// First version that names topics by their id.
+const VERSION_TOPIC_IDS: i16 = 6;
+
+const VERSIONS: TransactionalApi = TransactionalApi { adds_from: 5, abortable_from: 4 };
+
+/// A producer that commits within its transaction.
+#[derive(Debug)]
+pub(super) struct InTransaction {
+    transactional_id: StrBytes,
+    producer: Producer,
+    version: i16,
+}
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let version = context.api_version;
+    let committer = InTransaction {
+        transactional_id: request.transactional_id,
+        producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
+        version,
+    };
+    let asked = offset_commit::Request {
+        group_id: request.group_id,
+        generation_id_or_member_epoch: request.generation_id_or_member_epoch,
+        member_id: request.member_id,
+        group_instance_id: request.group_instance_id,
+        topics: request.topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    };
+    let by_id = version >= VERSION_TOPIC_IDS;
+    let id = Resource::TransactionalId(&committer.transactional_id);
+    let answer = if broker.allows(context, Operation::Write, id) {
+        commit(broker, context, by_id, Committer::Producer(committer), asked).await
+    } else {
+        error_response(&asked, id.denied())
+    };
+    let topics = answer.topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: topic
+            .partitions
+            .into_iter()
+            .map(|partition| TxnOffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code: partition.error_code,
+            })
+            .collect(),
+    });
+    Response { topics: topics.collect(), ..Default::default() }
+}
+
+fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
+    let partitions = topic.partitions.into_iter().map(|partition| OffsetCommitRequestPartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        committed_metadata: partition.committed_metadata,
+    });
+    OffsetCommitRequestTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
+}
+
+impl InTransaction {
+    /// Topics are known, and have their names.
+    pub(super) async fn commit(
+        self,
+        broker: &Broker,
+        groups: &GroupCoordinator,
+        request: offset_commit::Request,
+    ) -> offset_commit::Response {
+        // Kafka accepts an empty group ID only in OffsetCommit.
+        if request.group_id.is_empty() {
+            return error_response(&request, ErrorCode::InvalidGroupId);
+        }
+        if let Some(error) = refused_by_log(broker, &request.group_id, self.producer) {
+            return error_response(&request, error);
+        }
+        let mut verification = VERSIONS.unasked(self.version, &broker.config());
+        for _ in 0..ASKED_MAX {
+            let commit = TxnCommit {
+                producer_id: self.producer.id,
+                producer_epoch: self.producer.epoch,
+                version: self.version,
+                verification,
+                request: request.clone(),
+            };
+            let guard = match groups.txn_offset_commit(commit).await {
+                Ok(response) => return response,
+                Err(guard) => guard,
+            };
+            if let Err(error) = self.verify(broker, &request.group_id).await {
+                return error_response(&request, error);
+            }
+            verification = Verification::Done(guard);
+        }
+        error_response(&request, ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    /// Whether the partition that keeps the group belongs to the transaction.
+    async fn verify(&self, broker: &Broker, group_id: &str) -> Result<(), ErrorCode> {
+        let index = broker.groups().partition_for(group_id);
+        let add = Add {
+            transactional_id: self.transactional_id.clone(),
+            producer: self.producer,
+            partitions: Partitions::from([(OFFSETS_TOPIC.into(), BTreeSet::from([index]))]),
+        };
+        match ask(broker.transaction_context(), VERSIONS.question(self.version), add).await {
+            Ok(missing) if missing.is_empty() => Ok(()),
+            Ok(_) => Err(VERSIONS.not_in_transaction(self.version)),
+            Err(ErrorCode::ConcurrentTransactions) => Err(ErrorCode::ConcurrentTransactions),
+            // Clients try again, and do not look for another coordinator of the group.
+            Err(error) if error.is_retriable() => Err(ErrorCode::CoordinatorLoadInProgress),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Why the log would not take the commit of a producer: it has been fenced. The refusal of a write would
+/// cost all groups of the partition a reload.
+fn refused_by_log(broker: &Broker, group_id: &str, producer: Producer) -> Option<ErrorCode> {
+    let index = broker.groups().partition_for(group_id);
+    let partition = broker.replicas().partition(OFFSETS_TOPIC, index)?;
+    let (log, _) = partition.leader_log(-1).ok()?;
+    log.check_producer(producer.id, producer.epoch).err().map(|error| error.error_code())
+}

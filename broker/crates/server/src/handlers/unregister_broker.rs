@@ -1,0 +1,19 @@
+//! UnregisterBroker: a node that is gone for good is forgotten.
+
+use broker_security::context::RequestContext;
+use controller::{Command, Outcome};
+use protocol_codec::messages::unregister_broker::{Request, Response};
+
+use crate::broker::Broker;
+use crate::handlers::submit::{code_and_message, submit, unexpected};
+
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    let command = Command::UnregisterBroker { broker_id: request.broker_id };
+    let result = match submit(broker, context, command).await {
+        Ok(Outcome::UnregisterBroker(result)) => result,
+        Ok(other) => Err(unexpected(&other)),
+        Err(error) => Err(error),
+    };
+    let (error_code, error_message) = code_and_message(result);
+    Response { error_code, error_message, ..Default::default() }
+}

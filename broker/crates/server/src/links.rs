@@ -1,0 +1,111 @@
+//! The connections by which coordinators and the leaders of partitions speak to each other: one to each
+//! broker, made when it is first needed and kept.
+//!
+//! A broker never connects to itself. A single node has no credentials for its own listener, so callers handle the
+//! local case in-process.
+
+use broker_client::{Client, ClientConfig};
+use broker_common::address::Address;
+use protocol_codec::messages::Request;
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::node::NodeContext;
+
+/// A partition, by topic and number.
+pub type Place = (StrBytes, i32);
+
+/// Asks the leader of partitions, for as long as it leads all of them.
+///
+/// After an error the request may still be delivered, at any later time. The receiver must be able to
+/// reject it: docs/PROOFS.md lists the fence of each request.
+pub async fn ask_leader<R: Request>(
+    node: &NodeContext,
+    leader: i32,
+    places: &[Place],
+    version: i16,
+    request: &R,
+) -> Result<R::Response, ErrorCode> {
+    let client = link(node, leader).ok_or(ErrorCode::LeaderNotAvailable)?;
+    let answer = tokio::select! {
+        answer = client.call(version, request) => answer,
+        // It may be frozen, and hold its connections.
+        () = deposed(node, leader, places) => return Err(ErrorCode::NotLeaderOrFollower),
+        () = node.connectivity.until_unreachable(leader) => return Err(ErrorCode::NetworkException),
+    };
+    answer.map_err(|error| {
+        tracing::debug!(leader, api = %R::KEY, %error, "A leader was not reached");
+        ErrorCode::NetworkException
+    })
+}
+
+/// Returns the connection to another broker's registered address. Returns `None` for this broker.
+pub(crate) fn link(node: &NodeContext, id: i32) -> Option<Client> {
+    if id == node.node_id {
+        return None;
+    }
+    let listener = node.config().listeners.inter_broker.clone();
+    let image = node.image();
+    let endpoint = image.brokers.get(id)?.endpoint(&listener)?;
+    let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+    let mut links = node.links.0.lock();
+    if links.get(&id).is_none_or(|client| *client.address() != address) {
+        let client_id = format!("broker-{}-coordinators", node.node_id).into();
+        let config = ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone());
+        links.insert(id, Client::connect(address, ClientConfig { client_id, ..config }));
+    }
+    links.get(&id).cloned()
+}
+
+/// Waits until a broker does not lead all of these partitions any more.
+async fn deposed(node: &NodeContext, leader: i32, places: &[Place]) {
+    loop {
+        let image = node.image();
+        let leads = |(topic, index): &Place| {
+            let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(*index));
+            partition.is_some_and(|partition| partition.leader == leader)
+        };
+        if !places.iter().all(leads) {
+            return;
+        }
+        if node.controller.applied(image.last_applied.index + 1).await.is_err() {
+            // This node stops: nothing changes any more.
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use protocol_codec::messages::{create_topics, delete_topics};
+
+    use super::*;
+    use crate::run::testing::TestNode;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nobody_waits_for_who_leads_no_more() {
+        let node = TestNode::start(&[]).await;
+        let (broker, places) = (node.broker(), [("t".into(), 0)]);
+        let client = Client::connect(
+            Address::new("127.0.0.1", node.address().port()),
+            ClientConfig::default(),
+        );
+        let topic = create_topics::CreatableTopic {
+            name: "t".into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let create = create_topics::Request { topics: vec![topic], ..Default::default() };
+        assert_eq!(client.call(5, &create).await.unwrap().topics[0].error_code, 0);
+
+        deposed(broker.node(), broker.node_id() + 1, &places).await;
+        let mut waiting = Box::pin(deposed(broker.node(), broker.node_id(), &places));
+        assert!(tokio::time::timeout(Duration::ZERO, &mut waiting).await.is_err());
+        let delete = delete_topics::Request { topic_names: vec!["t".into()], ..Default::default() };
+        assert_eq!(client.call(5, &delete).await.unwrap().responses[0].error_code, 0);
+        waiting.await;
+        node.stop().await;
+    }
+}

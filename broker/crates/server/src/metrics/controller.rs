@@ -1,0 +1,107 @@
+//! The gauges of the metadata quorum and of what it decides, by Kafka's names.
+
+use broker_common::prometheus::exposition::Exposition;
+
+/// The state of the metadata, as the active controller sees it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ControllerGauges {
+    pub is_active: bool,
+    pub topics: usize,
+    pub partitions: usize,
+    pub offline_partitions: usize,
+    pub topic_config_bytes: usize,
+    pub group_config_bytes: usize,
+    pub delegation_token_bytes: usize,
+    /// Partitions that are not led by their first replica.
+    pub preferred_replica_imbalance: usize,
+    pub active_brokers: usize,
+    pub fenced_brokers: usize,
+    pub last_applied_offset: i64,
+}
+
+/// The metadata quorum, as a node sees it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RaftGauges {
+    /// -1: none.
+    pub leader: i32,
+    pub epoch: i32,
+    pub high_watermark: i64,
+}
+
+impl ControllerGauges {
+    pub fn collect(&self, out: &mut Exposition) {
+        for (name, help, value) in [
+            (
+                "kafka_controller_kafkacontroller_activecontrollercount",
+                "1 on the active controller.",
+                if self.is_active { 1.0 } else { 0.0 },
+            ),
+            ("kafka_controller_kafkacontroller_globaltopiccount", "Topics.", self.topics as f64),
+            (
+                "kafka_controller_kafkacontroller_globalpartitioncount",
+                "Partitions of all topics.",
+                self.partitions as f64,
+            ),
+            (
+                "kafka_controller_kafkacontroller_offlinepartitionscount",
+                "Partitions without a leader.",
+                self.offline_partitions as f64,
+            ),
+            (
+                "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
+                "Partitions that their first replica does not lead.",
+                self.preferred_replica_imbalance as f64,
+            ),
+            (
+                "kafka_controller_kafkacontroller_activebrokercount",
+                "Brokers that serve.",
+                self.active_brokers as f64,
+            ),
+            (
+                "kafka_controller_kafkacontroller_fencedbrokercount",
+                "Brokers that do not serve.",
+                self.fenced_brokers as f64,
+            ),
+            (
+                "kafka_controller_kafkacontroller_lastappliedrecordoffset",
+                "The last metadata record that is in force.",
+                self.last_applied_offset as f64,
+            ),
+        ] {
+            out.gauge(name, help, &[], value);
+        }
+        for (kind, bytes) in [
+            ("topic_configs", self.topic_config_bytes),
+            ("group_configs", self.group_config_bytes),
+            ("delegation_tokens", self.delegation_token_bytes),
+        ] {
+            let help =
+                "The size of the metadata that counts against barnabas.metadata.max.*.bytes.";
+            out.gauge("barnabas_metadata_bytes", help, &[("kind", kind)], bytes as f64);
+        }
+    }
+}
+
+impl RaftGauges {
+    pub fn collect(&self, out: &mut Exposition) {
+        for (name, help, value) in [
+            (
+                "kafka_server_raftmetrics_current_leader",
+                "The active controller; -1: none.",
+                f64::from(self.leader),
+            ),
+            (
+                "kafka_server_raftmetrics_current_epoch",
+                "The epoch of the active controller.",
+                f64::from(self.epoch),
+            ),
+            (
+                "kafka_server_raftmetrics_high_watermark",
+                "The end of the metadata that most voters have.",
+                self.high_watermark as f64,
+            ),
+        ] {
+            out.gauge(name, help, &[], value);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! What members of share groups say of records, and who fetches, by the names that the JMX exporter gives Kafka's
+//! metrics.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use broker_common::prometheus::exposition::Exposition;
+use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
+
+/// Records by what was said of them. Of those that are not there nobody says anything.
+#[derive(Debug, Default)]
+pub struct ShareMetrics {
+    accepted: AtomicU64,
+    released: AtomicU64,
+    rejected: AtomicU64,
+    renewed: AtomicU64,
+}
+
+impl ShareMetrics {
+    /// A partition's leader has taken this down.
+    pub fn acknowledged(&self, acks: &[Ack]) {
+        for ack in acks {
+            let counter = match ack.kind {
+                AckType::Gap => continue,
+                AckType::Accept => &self.accepted,
+                AckType::Release => &self.released,
+                AckType::Reject => &self.rejected,
+                AckType::Renew => &self.renewed,
+            };
+            let records = ack.last.saturating_sub(ack.first).saturating_add(1);
+            counter.fetch_add(u64::try_from(records).unwrap_or(0), Relaxed);
+        }
+    }
+
+    pub(super) fn collect(&self, out: &mut Exposition) {
+        for (said, counter) in [
+            ("Accept", &self.accepted),
+            ("Release", &self.released),
+            ("Reject", &self.rejected),
+            ("Renew", &self.renewed),
+        ] {
+            let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
+            let help = "Records of which members of share groups have said this.";
+            out.counter(name, help, &[("ackType", said)], counter.load(Relaxed));
+        }
+    }
+}
+
+/// How many members of share groups fetch here.
+pub fn sessions(out: &mut Exposition, sessions: usize) {
+    let help = "Members of share groups that fetch from this node.";
+    out.gauge("kafka_server_sharesessioncache_sharesessionscount", help, &[], sessions as f64);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_record_is_counted_by_what_was_said_of_it() {
+        let metrics = ShareMetrics::default();
+        let ack = |first, last, kind| Ack { first, last, kind };
+        let acks = [(0, 9, AckType::Accept), (10, 10, AckType::Gap), (11, 12, AckType::Release)];
+        metrics.acknowledged(&acks.map(|(first, last, kind)| ack(first, last, kind)));
+        let mut out = Exposition::default();
+        metrics.collect(&mut out);
+        let text = out.finish();
+        for (said, records) in [("Accept", 10), ("Release", 2), ("Reject", 0), ("Renew", 0)] {
+            let line = format!(
+                "kafka_server_sharegroupmetrics_recordacknowledgements_total{{ackType=\"{said}\"}} {records}"
+            );
+            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        }
+    }
+}

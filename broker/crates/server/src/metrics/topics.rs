@@ -1,0 +1,159 @@
+//! Traffic by topic, and of all topics together.
+//!
+//! The counters of a topic belong to its replicas: counting looks nothing up, and a deleted topic
+//! takes them along. The sums keep what it counted.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use broker_common::prometheus::exposition::{Exposition, Labels};
+
+/// Counters of one topic, or of all.
+#[derive(Debug, Default)]
+pub struct TopicCounters {
+    messages_in: AtomicU64,
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
+    bytes_rejected: AtomicU64,
+    produce_requests: AtomicU64,
+    fetch_requests: AtomicU64,
+    failed_produce_requests: AtomicU64,
+    failed_fetch_requests: AtomicU64,
+}
+
+/// What is counted of every topic, and the counters of all together.
+#[derive(Debug, Default)]
+pub struct TopicMetrics {
+    all: TopicCounters,
+}
+
+impl TopicMetrics {
+    /// A batch of `messages` records in `bytes` bytes was appended.
+    pub fn produced(&self, topic: &TopicCounters, messages: u64, bytes: u64) {
+        for counters in [&self.all, topic] {
+            counters.produce_requests.fetch_add(1, Relaxed);
+            counters.messages_in.fetch_add(messages, Relaxed);
+            counters.bytes_in.fetch_add(bytes, Relaxed);
+        }
+    }
+
+    /// A batch of `bytes` bytes was not appended.
+    pub fn produce_failed(&self, topic: Option<&TopicCounters>, bytes: u64) {
+        for counters in [Some(&self.all), topic].into_iter().flatten() {
+            counters.produce_requests.fetch_add(1, Relaxed);
+            counters.failed_produce_requests.fetch_add(1, Relaxed);
+            counters.bytes_rejected.fetch_add(bytes, Relaxed);
+        }
+    }
+
+    /// `bytes` bytes of a topic's records were put into the answer to a fetch.
+    pub fn fetched(&self, topic: &TopicCounters, bytes: u64) {
+        for counters in [&self.all, topic] {
+            counters.fetch_requests.fetch_add(1, Relaxed);
+            counters.bytes_out.fetch_add(bytes, Relaxed);
+        }
+    }
+
+    /// A fetch of a topic failed.
+    pub fn fetch_failed(&self, topic: Option<&TopicCounters>) {
+        for counters in [Some(&self.all), topic].into_iter().flatten() {
+            counters.fetch_requests.fetch_add(1, Relaxed);
+            counters.failed_fetch_requests.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Records and bytes in, and bytes out, since the start.
+    pub fn traffic(&self) -> [u64; 3] {
+        [&self.all.messages_in, &self.all.bytes_in, &self.all.bytes_out]
+            .map(|one| one.load(Relaxed))
+    }
+
+    pub(super) fn collect(&self, out: &mut Exposition) {
+        self.all.collect(out, &[]);
+    }
+}
+
+impl TopicCounters {
+    /// Writes the counters of one topic, if it has had traffic.
+    pub fn collect_topic(&self, topic: &str, out: &mut Exposition) {
+        if self.produce_requests.load(Relaxed) + self.fetch_requests.load(Relaxed) > 0 {
+            self.collect(out, &[("topic", topic)]);
+        }
+    }
+
+    fn collect(&self, out: &mut Exposition, labels: Labels<'_>) {
+        for (name, help, counter) in [
+            (
+                "kafka_server_brokertopicmetrics_messagesin_total",
+                "Records appended.",
+                &self.messages_in,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_bytesin_total",
+                "Bytes of records appended.",
+                &self.bytes_in,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_bytesout_total",
+                "Bytes of records fetched.",
+                &self.bytes_out,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_bytesrejected_total",
+                "Bytes of records that were not accepted.",
+                &self.bytes_rejected,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_totalproducerequests_total",
+                "Batches produced, whether they were accepted or not.",
+                &self.produce_requests,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+                "Partitions fetched, whether it worked or not.",
+                &self.fetch_requests,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_failedproducerequests_total",
+                "Batches that were not accepted.",
+                &self.failed_produce_requests,
+            ),
+            (
+                "kafka_server_brokertopicmetrics_failedfetchrequests_total",
+                "Partitions that could not be fetched.",
+                &self.failed_fetch_requests,
+            ),
+        ] {
+            out.counter(name, help, labels, counter.load(Relaxed));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_and_the_sum_count() {
+        let metrics = TopicMetrics::default();
+        let (topic, idle) = (TopicCounters::default(), TopicCounters::default());
+        metrics.produced(&topic, 2, 30);
+        metrics.produce_failed(None, 4);
+        metrics.fetched(&topic, 7);
+        metrics.fetch_failed(Some(&topic));
+        let mut out = Exposition::default();
+        metrics.collect(&mut out);
+        topic.collect_topic("t", &mut out);
+        idle.collect_topic("idle", &mut out);
+        let text = out.finish();
+        for line in [
+            "bytesin_total{topic=\"t\"} 30",
+            "totalfetchrequests_total{topic=\"t\"} 2",
+            "failedproducerequests_total 1",
+            "bytesrejected_total 4",
+        ] {
+            let line = format!("kafka_server_brokertopicmetrics_{line}");
+            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        }
+        assert!(!text.contains("idle"));
+    }
+}

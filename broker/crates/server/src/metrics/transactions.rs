@@ -1,0 +1,42 @@
+//! Transactions that ended, as their coordinator counts them, and those that readers wait for.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use broker_common::prometheus::exposition::Exposition;
+
+#[derive(Debug, Default)]
+pub struct TransactionMetrics {
+    committed: AtomicU64,
+    aborted: AtomicU64,
+    stale_markers: AtomicU64,
+}
+
+impl TransactionMetrics {
+    /// All partitions of a transaction know how it has ended.
+    pub fn ended(&self, committed: bool) {
+        let counter = if committed { &self.committed } else { &self.aborted };
+        counter.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a marker that this broker rejected because of its fence.
+    pub fn stale_marker(&self) {
+        self.stale_markers.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn collect(&self, out: &mut Exposition) {
+        out.counter(
+            "barnabas_stale_transaction_markers_total",
+            "Transaction markers that were rejected because they were delayed, duplicated or sent for \
+             another leader epoch. A few are normal during a leader change.",
+            &[],
+            self.stale_markers.load(Relaxed),
+        );
+        for (result, counter) in [("commit", &self.committed), ("abort", &self.aborted)] {
+            let help = "Transactions of which all partitions have been told how they ended, aborted ones by \
+                        their producer or their timeout. A coordinator that has just taken over tells the \
+                        last ones again, and counts them again.";
+            let labels = [("result", result)];
+            out.counter("barnabas_transactions_total", help, &labels, counter.load(Relaxed));
+        }
+    }
+}

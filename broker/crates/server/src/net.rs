@@ -1,0 +1,157 @@
+//! The network: listeners, connections, frames.
+//!
+//! One task serves one connection: it reads, starts the requests in order, polls their handlers
+//! itself (no hop to another task), and writes the answers in order. What a stranger can make it
+//! keep is bounded: see [`budget`], [`pace`], [`open_connections`], [`input`], [`pending`], [`processing`] and [`output`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use broker_transport::budget::MemoryBudget;
+use broker_transport::buffers::BufferPool;
+use broker_transport::processing::ProcessingBudget;
+use tokio::sync::watch;
+
+pub mod entrance;
+pub mod listener;
+pub mod open_connections;
+pub mod rlimit;
+#[cfg(test)]
+mod tests;
+
+use self::open_connections::OpenConnections;
+
+/// The settings of connections. They hold for connections that come after a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetSettings {
+    /// `socket.request.max.bytes`.
+    pub frame_bytes_max: usize,
+    /// `sasl.server.max.receive.size`: the same for who has not authenticated yet.
+    pub stranger_bytes_max: usize,
+    /// `connections.max.idle.ms`.
+    pub idle_max: Duration,
+    /// `socket.send.buffer.bytes`; `None` leaves it to the kernel.
+    pub send_buffer_bytes: Option<usize>,
+    /// `socket.receive.buffer.bytes`; `None` leaves it to the kernel.
+    pub receive_buffer_bytes: Option<usize>,
+}
+
+/// What all connections share.
+#[derive(Debug)]
+pub struct NetContext {
+    pub pool: Arc<BufferPool>,
+    pub budget: MemoryBudget,
+    /// For requests of those who have not authenticated yet: nobody else waits for what they hold.
+    pub strangers: MemoryBudget,
+    /// For answers that wait to be read: its room, which is as large as that for large requests.
+    pub answers: MemoryBudget,
+    /// The budget for decoding and processing requests. It is as large as the room for large requests.
+    pub processing: ProcessingBudget,
+    pub open_connections: Arc<OpenConnections>,
+    pub refusals: Refusals,
+    /// Requests that have started and wait for something.
+    pub waiting: AtomicUsize,
+    /// Each client connection holds a receiver, so `closed()` completes when no client is connected.
+    pub clients: watch::Sender<()>,
+    settings: ArcSwap<NetSettings>,
+    connections: AtomicU64,
+    draining: AtomicBool,
+}
+
+/// Which limit a connection meets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TooManyConnections {
+    #[error("there are {0} connections already (max.connections)")]
+    Broker(usize),
+    #[error("this address has {0} connections already (max.connections.per.ip)")]
+    Ip(usize),
+    #[error("this address makes them too fast (its quota, connection_creation_rate)")]
+    Rate,
+    #[error("the open files that are left are kept for logs and other nodes (ulimit -n)")]
+    Descriptors,
+    #[error(
+        "{0} connections of this address have yet to log in, and few open files are left (ulimit -n)"
+    )]
+    Strangers(usize),
+}
+
+/// Says once in a while that connections are refused, not for each one.
+#[derive(Debug, Default)]
+pub struct Refusals {
+    count: AtomicU64,
+}
+
+/// Those who have not authenticated yet have this part of the memory for requests, beside it.
+const STRANGERS_DIVISOR: u64 = 8;
+
+/// One refusal in this many is logged.
+const REFUSALS_A_LINE: u64 = 1000;
+
+impl Default for NetSettings {
+    fn default() -> Self {
+        Self {
+            frame_bytes_max: 100 << 20,
+            stranger_bytes_max: 512 << 10,
+            idle_max: Duration::from_secs(600),
+            send_buffer_bytes: None,
+            receive_buffer_bytes: None,
+        }
+    }
+}
+
+impl NetContext {
+    pub fn new(
+        settings: NetSettings,
+        budget: MemoryBudget,
+        open_connections: Arc<OpenConnections>,
+    ) -> Self {
+        Self {
+            pool: Arc::default(),
+            strangers: MemoryBudget::new(2 * budget.room_bytes() as u64 / STRANGERS_DIVISOR),
+            answers: MemoryBudget::new(2 * budget.room_bytes() as u64),
+            processing: ProcessingBudget::new(budget.room_bytes()),
+            budget,
+            open_connections,
+            refusals: Refusals::default(),
+            waiting: AtomicUsize::new(0),
+            clients: watch::Sender::new(()),
+            settings: ArcSwap::from_pointee(settings),
+            connections: AtomicU64::new(0),
+            draining: AtomicBool::new(false),
+        }
+    }
+
+    pub fn settings(&self) -> Arc<NetSettings> {
+        self.settings.load_full()
+    }
+
+    pub fn set_settings(&self, settings: NetSettings) {
+        self.settings.store(Arc::new(settings));
+    }
+
+    /// A number for the next connection, unique in this process.
+    pub fn next_connection_id(&self) -> u64 {
+        self.connections.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// No request starts from now on.
+    pub fn start_draining(&self) {
+        self.draining.store(true, Ordering::Release);
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Acquire)
+    }
+}
+
+impl Refusals {
+    pub fn report(&self, peer: SocketAddr, reason: &TooManyConnections) {
+        let count = self.count.fetch_add(1, Ordering::Relaxed);
+        if count.is_multiple_of(REFUSALS_A_LINE) {
+            tracing::warn!(%peer, refused = count + 1, "Connection refused: {reason}");
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Listening sockets and the loop that accepts connections.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::task::Poll;
+
+use broker_config::{Endpoint, SecurityProtocol};
+use broker_security::authenticator::Authenticator;
+use broker_security::context::{ListenerInfo, ListenerKind};
+use broker_security::metrics::LoginMetrics;
+use broker_security::tls::ServerTls;
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::entrance::Entrance;
+
+/// Connections that the kernel keeps for us until they are accepted. Kafka's default of 50 drops
+/// connections when many clients reconnect at once.
+const BACKLOG_MIN: i32 = 4096;
+
+/// Why a listener cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    #[error("the host {host} of listener {listener} cannot be resolved: {error}")]
+    Resolve { listener: String, host: String, error: io::Error },
+    #[error(
+        "listener {listener} cannot use port {port}: it is in use already. Stop the other process \
+         or choose another port: barnabas server --override listeners={listener}://{host}:PORT"
+    )]
+    InUse { listener: String, host: String, port: u16 },
+    #[error("listener {listener} cannot listen on {address}: {error}")]
+    Bind { listener: String, address: SocketAddr, error: io::Error },
+    /// Another process has bound the same address and was quicker.
+    #[error("listener {listener} cannot accept connections on {address:?}: {error}")]
+    Listen { listener: String, address: Option<SocketAddr>, error: io::Error },
+}
+
+/// One listener whose addresses are taken. Until it is opened whoever connects is refused at once, and
+/// turns to another broker instead of waiting for this one.
+#[derive(Debug)]
+pub struct BoundListener {
+    pub info: ListenerInfo,
+    pub port: u16,
+    tls: Option<Arc<ServerTls>>,
+    backlog: i32,
+    sockets: Vec<Socket>,
+}
+
+/// One listener with its sockets, bound and listening.
+#[derive(Debug)]
+pub struct Listener {
+    pub(crate) entrance: Arc<Entrance>,
+    pub(crate) sockets: Vec<TcpListener>,
+}
+
+impl BoundListener {
+    /// Binds a listener. An empty host means every address; `localhost` means 127.0.0.1 and ::1,
+    /// because clients resolve it to either.
+    pub fn bind(
+        kind: ListenerKind,
+        protocol: SecurityProtocol,
+        tls: Option<Arc<ServerTls>>,
+        endpoint: &Endpoint,
+        backlog: i32,
+    ) -> Result<Self, BindError> {
+        let Endpoint { name, host, port } = endpoint;
+        let port = *port;
+        let mut sockets = Vec::new();
+        let mut bound_port = port;
+        for (ip, required) in addresses(name, host)? {
+            let address = SocketAddr::new(ip, bound_port);
+            match bind(address) {
+                Ok(socket) => {
+                    // Port 0 is chosen once and then the same for all addresses.
+                    bound_port = local_address(&socket).map_or(bound_port, |local| local.port());
+                    sockets.push(socket);
+                }
+                Err(_) if !required && !sockets.is_empty() => {}
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    let (listener, host) = (name.clone(), host.clone());
+                    return Err(BindError::InUse { listener, host, port });
+                }
+                Err(error) => {
+                    return Err(BindError::Bind { listener: name.clone(), address, error });
+                }
+            }
+        }
+        let backlog = queue_length(backlog);
+        let info = ListenerInfo { name: name.as_str().into(), kind, protocol };
+        Ok(Self { info, port: bound_port, tls, backlog, sockets })
+    }
+
+    /// The addresses that are bound.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.sockets.iter().filter_map(local_address).collect()
+    }
+
+    /// Lets connections come from now on. Must run within the runtime.
+    pub fn open(
+        self,
+        authenticator: &Arc<Authenticator>,
+        logins: &Arc<LoginMetrics>,
+    ) -> Result<Listener, BindError> {
+        let Self { info, tls, backlog, .. } = self;
+        let open = |socket: Socket| {
+            let address = local_address(&socket);
+            let opened = socket.listen(backlog).and_then(|()| TcpListener::from_std(socket.into()));
+            let listener = || info.name.to_string();
+            opened.map_err(|error| BindError::Listen { listener: listener(), address, error })
+        };
+        let sockets = self.sockets.into_iter().map(open).collect::<Result<_, _>>()?;
+        let entrance = Arc::new(Entrance::new(info, tls, authenticator.clone(), logins.clone()));
+        Ok(Listener { entrance, sockets })
+    }
+}
+
+impl Listener {
+    /// The next connection of any and what it has to pass, for who answers by himself before there is a
+    /// broker.
+    pub async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Entrance>)> {
+        poll_fn(|cx| {
+            for listener in listeners {
+                for socket in &listener.sockets {
+                    if let Poll::Ready(accepted) = socket.poll_accept(cx) {
+                        let entrance = || listener.entrance.clone();
+                        return Poll::Ready(accepted.map(|(stream, _)| (stream, entrance())));
+                    }
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// What the kernel is asked for, of which it gives as much as `net.core.somaxconn` allows.
+fn queue_length(configured: i32) -> i32 {
+    configured.max(BACKLOG_MIN)
+}
+
+/// The addresses of a host, and whether each must work.
+fn addresses(listener: &str, host: &str) -> Result<Vec<(IpAddr, bool)>, BindError> {
+    if host.is_empty() {
+        // One dual-stack socket; where IPv6 is switched off, IPv4 alone.
+        let v6_works = Socket::new(Domain::IPV6, Type::STREAM, None).is_ok();
+        let any: IpAddr =
+            if v6_works { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        return Ok(vec![(any, true)]);
+    }
+    if host == "localhost" {
+        return Ok(vec![(Ipv4Addr::LOCALHOST.into(), true), (Ipv6Addr::LOCALHOST.into(), false)]);
+    }
+    let resolved = (host, 0).to_socket_addrs().map_err(|error| BindError::Resolve {
+        listener: listener.to_owned(),
+        host: host.to_owned(),
+        error,
+    })?;
+    let mut addresses: Vec<(IpAddr, bool)> = resolved.map(|address| (address.ip(), true)).collect();
+    addresses.dedup();
+    // As Kafka does: the first address of a name.
+    addresses.truncate(1);
+    Ok(addresses)
+}
+
+fn local_address(socket: &Socket) -> Option<SocketAddr> {
+    socket.local_addr().ok()?.as_socket()
+}
+
+fn bind(address: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    if let SocketAddr::V6(v6) = address {
+        socket.set_only_v6(!v6.ip().is_unspecified())?;
+    }
+    socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+pub(crate) fn prepare(stream: &TcpStream, settings: &super::NetSettings) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let socket = socket2::SockRef::from(stream);
+    socket.set_keepalive(true)?;
+    if let Some(bytes) = settings.send_buffer_bytes {
+        socket.set_send_buffer_size(bytes)?;
+    }
+    if let Some(bytes) = settings.receive_buffer_bytes {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernels_queue_is_as_long_as_configured_but_never_short() {
+        assert_eq!([50, 5000].map(queue_length), [BACKLOG_MIN, 5000]);
+    }
+}

@@ -1,0 +1,452 @@
+//! The network as a stranger sees it: a raw client against a node in this process.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_common::scram::ScramMechanism;
+use broker_security::sasl::scram::ScramClient;
+use bytes::BytesMut;
+use protocol_codec::frame::encode_request;
+use protocol_codec::messages::{
+    Message as _, Request, alter_user_scram_credentials, api_versions, create_topics, fetch,
+    find_coordinator, join_group, metadata, produce, sasl_authenticate, sasl_handshake,
+};
+use protocol_codec::records::BatchBuilder;
+use protocol_codec::wire::{Reader, Records};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+
+use crate::run::testing::TestNode;
+
+fn encoded<R: Request>(version: i16, correlation_id: i32, request: &R) -> BytesMut {
+    let buf = BytesMut::new();
+    encode_request(buf, version, correlation_id, Some("test"), request).unwrap().buf
+}
+
+/// One answer: its correlation id and all that follows it.
+async fn answer(stream: &mut TcpStream) -> io::Result<(i32, Vec<u8>)> {
+    let len = usize::try_from(stream.read_i32().await?).unwrap();
+    let correlation_id = stream.read_i32().await?;
+    let mut rest = vec![0; len - 4];
+    stream.read_exact(&mut rest).await?;
+    Ok((correlation_id, rest))
+}
+
+async fn is_closed(stream: &mut TcpStream) -> bool {
+    let mut rest = Vec::new();
+    match stream.read_to_end(&mut rest).await {
+        Ok(_) => rest.is_empty(),
+        Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
+    }
+}
+
+async fn create_topic(stream: &mut TcpStream, name: &str) {
+    let topic = create_topics::CreatableTopic {
+        name: name.into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = create_topics::Request { topics: vec![topic], ..Default::default() };
+    stream.write_all(&encoded(5, 1, &request)).await.unwrap();
+    answer(stream).await.unwrap();
+}
+
+fn produce_request(topic: &str, acks: i16) -> produce::Request {
+    let mut batch = BatchBuilder::new();
+    batch.append(1_700_000_000_000, None, Some(b"value"), &[]).unwrap();
+    let records = Some(Records::Memory(batch.build().unwrap()));
+    let partition = produce::PartitionProduceData { index: 0, records };
+    let topic = produce::TopicProduceData {
+        name: topic.into(),
+        partition_data: vec![partition],
+        ..Default::default()
+    };
+    let topic_data = vec![topic];
+    produce::Request { acks, timeout_ms: 10_000, topic_data, ..Default::default() }
+}
+
+fn fetch_request(topic: &str, offset: i64, max_wait_ms: i32) -> fetch::Request {
+    let partition = fetch::FetchPartition {
+        fetch_offset: offset,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let topic = fetch::FetchTopic {
+        topic: topic.into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    fetch::Request { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pipelined_requests_are_answered_in_order() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    let mut sent = BytesMut::new();
+    for correlation_id in 0..200 {
+        let frame = match correlation_id % 4 {
+            0 | 1 => encoded(9, correlation_id, &produce_request("t", -1)),
+            // Sees what was produced before, so it never waits.
+            2 => encoded(11, correlation_id, &fetch_request("t", 0, 60_000)),
+            _ => encoded(4, correlation_id, &metadata::Request::default()),
+        };
+        sent.extend_from_slice(&frame);
+    }
+    // In pieces that end anywhere.
+    for piece in sent.chunks(777) {
+        stream.write_all(piece).await.unwrap();
+    }
+    let mut fetched = 0;
+    for expected in 0..200 {
+        let (correlation_id, body) = answer(&mut stream).await.unwrap();
+        assert_eq!(correlation_id, expected);
+        if expected % 4 == 2 {
+            assert!(body.len() > fetched, "a fetch sees every produce before it");
+            fetched = body.len();
+        }
+    }
+    node.stop().await;
+}
+
+/// librdkafka writes three after a Metadata request for all topics.
+#[tokio::test(flavor = "multi_thread")]
+async fn bytes_after_the_end_of_a_request_are_ignored() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    let requests = [
+        encoded(9, 1, &metadata::Request { topics: None, ..Default::default() }),
+        encoded(1, 2, &metadata::Request { topics: None, ..Default::default() }),
+        encoded(4, 3, &api_versions::Request::default()),
+        encoded(0, 4, &api_versions::Request::default()),
+    ];
+    for (correlation_id, mut frame) in (1..).zip(requests) {
+        frame.extend_from_slice(&[0, 1, 0xff]);
+        let len = u32::try_from(frame.len() - 4).unwrap();
+        frame[..4].copy_from_slice(&len.to_be_bytes());
+        stream.write_all(&frame).await.unwrap();
+        assert_eq!(answer(&mut stream).await.unwrap().0, correlation_id);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
+    let node = TestNode::start(&[]).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4096).unwrap();
+    let mut stream = socket.connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    let frame = encoded(9, 1, &produce_request("t", 1));
+    for _ in 0..2000 {
+        stream.write_all(&frame).await.unwrap();
+        answer(&mut stream).await.unwrap();
+    }
+    // Each answer is about 150 KB; the requests stop being taken long before a thousand.
+    let mut sent = 0;
+    let mut partial = BytesMut::new();
+    let stopped = loop {
+        if partial.is_empty() {
+            partial = encoded(11, sent, &fetch_request("t", 0, 0));
+            sent += 1;
+        }
+        let write = stream.write_buf(&mut partial);
+        match tokio::time::timeout(Duration::from_secs(1), write).await {
+            Ok(written) => assert!(written.unwrap() > 0),
+            Err(_) => break true,
+        }
+        if sent > 2_000_000 {
+            break false;
+        }
+    };
+    assert!(stopped, "{sent} requests were taken without an answer being read");
+    // One request may have been cut: it is finished while the answers are read.
+    let (mut reader, mut writer) = stream.into_split();
+    let rest = tokio::spawn(async move {
+        writer.write_all_buf(&mut partial).await.unwrap();
+        writer
+    });
+    for expected in 0..sent.min(100) {
+        let len = usize::try_from(reader.read_i32().await.unwrap()).unwrap();
+        let mut frame = vec![0; len];
+        reader.read_exact(&mut frame).await.unwrap();
+        assert_eq!(frame[..4], expected.to_be_bytes());
+    }
+    rest.abort();
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_are_sent_away_and_others_are_served() {
+    let node = TestNode::start(&["socket.request.max.bytes=100000"]).await;
+    let hello: [&[u8]; 5] = [
+        &[0x16, 3, 1, 2, 0, 1],
+        &(-1_i32).to_be_bytes(),
+        &i32::MAX.to_be_bytes(),
+        &100_001_i32.to_be_bytes(),
+        &[0, 0, 0, 4, 0, 3, 0, 1],
+    ];
+    for bytes in hello {
+        let mut stream = TcpStream::connect(node.address()).await.unwrap();
+        stream.write_all(bytes).await.unwrap();
+        assert!(is_closed(&mut stream).await, "{bytes:?}");
+    }
+    let mut browser = TcpStream::connect(node.address()).await.unwrap();
+    browser.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    let mut said = Vec::new();
+    let _ = browser.read_to_end(&mut said).await;
+    assert!(said.starts_with(b"HTTP/1.1 400 "), "{said:?}");
+
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    stream.write_all(&encoded(0, 9, &api_versions::Request::default())).await.unwrap();
+    assert_eq!(answer(&mut stream).await.unwrap().0, 9);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_are_closed_and_too_many_refused() {
+    let node = TestNode::start(&["connections.max.idle.ms=300", "max.connections.per.ip=2"]).await;
+    let mut first = TcpStream::connect(node.address()).await.unwrap();
+    let mut second = TcpStream::connect(node.address()).await.unwrap();
+    for stream in [&mut first, &mut second] {
+        stream.write_all(&encoded(0, 1, &api_versions::Request::default())).await.unwrap();
+        answer(stream).await.unwrap();
+    }
+    let mut third = TcpStream::connect(node.address()).await.unwrap();
+    assert!(is_closed(&mut third).await, "two are there already");
+    assert!(is_closed(&mut first).await && is_closed(&mut second).await, "they were idle");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_does_not_hold_up_the_stop() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    stream.write_all(&encoded(11, 5, &fetch_request("t", 0, i32::MAX))).await.unwrap();
+    drop(stream);
+    let stopped = tokio::time::timeout(Duration::from_secs(10), node.stop()).await;
+    assert!(stopped.is_ok());
+}
+
+/// Else one user who comes and goes could take all sockets.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_for_others_ends_when_its_client_closes() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    let waiting = encoded(11, 5, &fetch_request("t", 0, i32::MAX));
+    // Nothing behind it, a frame that has begun, one that is not read before the first is answered.
+    for behind in [&[][..], &1000_u32.to_be_bytes(), &waiting] {
+        let mut stream = TcpStream::connect(node.address()).await.unwrap();
+        stream.write_all(&waiting).await.unwrap();
+        is_waiting(&node).await;
+        stream.write_all(behind).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let closed = tokio::time::timeout(Duration::from_secs(60), is_closed(&mut stream)).await;
+        assert!(closed.unwrap(), "{} bytes behind it", behind.len());
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_sent_behind_a_request_that_waits_counts_though_its_client_has_closed() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    create_topic(&mut stream, "idle").await;
+    let mut sender = TcpStream::connect(node.address()).await.unwrap();
+    sender.write_all(&encoded(11, 5, &fetch_request("idle", 0, i32::MAX))).await.unwrap();
+    is_waiting(&node).await;
+    sender.write_all(&encoded(9, 6, &produce_request("t", 0))).await.unwrap();
+    drop(sender);
+    // It has an answer once there is a record.
+    stream.write_all(&encoded(11, 7, &fetch_request("t", 0, i32::MAX))).await.unwrap();
+    let answered = tokio::time::timeout(Duration::from_secs(60), answer(&mut stream)).await;
+    assert_eq!(answered.unwrap().unwrap().0, 7);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_that_trickles_in_is_given_its_time_once() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    stream.write_all(&1000_u32.to_be_bytes()).await.unwrap();
+    stream.write_all(&[0; 10]).await.unwrap();
+    tokio::task::yield_now().await;
+    tokio::time::pause();
+    for _ in 0..10 {
+        // A broken pipe is what is waited for.
+        let _ = stream.write_all(&[0]).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+    }
+    tokio::time::resume();
+    let closed = tokio::time::timeout(Duration::from_secs(5), is_closed(&mut stream)).await;
+    assert!(closed.unwrap(), "it was closed long ago");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_has_not_logged_in_takes_no_memory_of_others() {
+    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
+    let node = TestNode::start(&[
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        &format!("listener.name.plaintext.plain.sasl.jaas.config={plain}"),
+    ])
+    .await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    let mut begun = 200_000_i32.to_be_bytes().to_vec();
+    begun.resize(150_000, 0);
+    stream.write_all(&begun).await.unwrap();
+    let net = node.net();
+    let held = async {
+        while net.strangers.used_bytes() < begun.len() {
+            assert_eq!(net.budget.used_bytes(), 0);
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), held).await.unwrap();
+    node.stop().await;
+}
+
+/// One request waits, and holds nothing of the memory budget.
+async fn is_waiting(node: &TestNode) {
+    let waits = async {
+        let net = node.net();
+        while net.waiting.load(Ordering::Relaxed) == 0 || net.budget.used_bytes() > 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), waits).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_that_waits_holds_none_of_the_memory_budget() {
+    let node = TestNode::start(&[]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    create_topic(&mut stream, "t").await;
+    let long = |number: u8| fetch::ForgottenTopic {
+        topic: char::from(number).to_string().repeat(30_000).into(),
+        ..Default::default()
+    };
+    for (offset, forgotten) in [0, 10].into_iter().enumerate() {
+        let forgotten_topics_data = (b'a'..b'a' + forgotten).map(long).collect();
+        let request = fetch_request("t", offset as i64, 600_000);
+        let request = fetch::Request { forgotten_topics_data, ..request };
+        let mut waiting = TcpStream::connect(node.address()).await.unwrap();
+        waiting.write_all(&encoded(11, 1, &request)).await.unwrap();
+        is_waiting(&node).await;
+        // The request itself has not been lost.
+        stream.write_all(&encoded(9, 2, &produce_request("t", -1))).await.unwrap();
+        assert_eq!(answer(&mut waiting).await.unwrap().0, 1);
+        answer(&mut stream).await.unwrap();
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_that_waits_holds_none_of_the_memory_budget() {
+    let node = TestNode::start(&["group.initial.rebalance.delay.ms=600000"]).await;
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    let find = find_coordinator::Request { key: "g".into(), ..Default::default() };
+    let protocol = join_group::JoinGroupRequestProtocol {
+        name: "range".into(),
+        metadata: vec![7; 500_000].into(),
+    };
+    let join = join_group::Request {
+        group_id: "g".into(),
+        session_timeout_ms: 10_000,
+        rebalance_timeout_ms: 600_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![protocol],
+        ..Default::default()
+    };
+    loop {
+        stream.write_all(&encoded(3, 1, &find)).await.unwrap();
+        answer(&mut stream).await.unwrap();
+        stream.write_all(&encoded(3, 2, &join)).await.unwrap();
+        tokio::select! {
+            // The coordinator is not ready yet.
+            refused = answer(&mut stream) => assert_eq!(refused.unwrap().0, 2),
+            () = is_waiting(&node) => break,
+        }
+    }
+    node.stop().await;
+}
+
+/// Says one message of a SASL mechanism.
+async fn say(stream: &mut TcpStream, message: Vec<u8>) -> Vec<u8> {
+    let request = sasl_authenticate::Request { auth_bytes: message.into() };
+    stream.write_all(&encoded(0, 2, &request)).await.unwrap();
+    let mut answer = Reader::new(answer(stream).await.unwrap().1.into());
+    let response = sasl_authenticate::Response::decode(&mut answer, 0).unwrap();
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    response.auth_bytes.to_vec()
+}
+
+async fn connect_with(node: &TestNode, mechanism: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    let handshake = sasl_handshake::Request { mechanism: mechanism.into() };
+    stream.write_all(&encoded(1, 1, &handshake)).await.unwrap();
+    answer(&mut stream).await.unwrap();
+    stream
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_is_removed_while_he_waits_reads_nothing_more() {
+    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"b\";";
+    let node = TestNode::start(&[
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-256,PLAIN",
+        &format!("listener.name.plaintext.plain.sasl.jaas.config={plain}"),
+        "barnabas.add.scram=SCRAM-SHA-256=[name=alice,password=hush]",
+    ])
+    .await;
+    let mut bob = connect_with(&node, "PLAIN").await;
+    say(&mut bob, b"\0bob\0b".to_vec()).await;
+    create_topic(&mut bob, "t").await;
+
+    let scram = ScramClient::new(ScramMechanism::Sha256, "alice", "hush", "abc");
+    let mut alice = connect_with(&node, ScramMechanism::Sha256.name()).await;
+    let challenge = say(&mut alice, scram.first()).await;
+    say(&mut alice, scram.answer(&challenge).unwrap().0).await;
+    alice.write_all(&encoded(11, 1, &fetch_request("t", 0, 600_000))).await.unwrap();
+    is_waiting(&node).await;
+
+    let deletion = alter_user_scram_credentials::ScramCredentialDeletion {
+        name: "alice".into(),
+        mechanism: ScramMechanism::Sha256.code(),
+    };
+    let delete =
+        alter_user_scram_credentials::Request { deletions: vec![deletion], upsertions: Vec::new() };
+    bob.write_all(&encoded(0, 3, &delete)).await.unwrap();
+    answer(&mut bob).await.unwrap();
+    bob.write_all(&encoded(9, 4, &produce_request("t", -1))).await.unwrap();
+    answer(&mut bob).await.unwrap();
+    assert!(is_closed(&mut alice).await);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_list_of_topics_is_told_whole() {
+    let node = TestNode::start(&["auto.create.topics.enable=false"]).await;
+    let named = |count: u32| {
+        let topic = |number| metadata::MetadataRequestTopic {
+            name: Some(format!("t{number}").into()),
+            ..Default::default()
+        };
+        let topics = Some((0..count).map(topic).collect());
+        encoded(4, 1, &metadata::Request { topics, ..Default::default() })
+    };
+    let mut stream = TcpStream::connect(node.address()).await.unwrap();
+    stream.write_all(&named(2500)).await.unwrap();
+    let mut answer = Reader::new(answer(&mut stream).await.unwrap().1.into());
+    let told = metadata::Response::decode(&mut answer, 4).unwrap().topics;
+    let names: Vec<_> = told.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    assert_eq!(names, (0..2500).map(|number| format!("t{number}")).collect::<Vec<_>>());
+    node.stop().await;
+}

@@ -1,0 +1,220 @@
+//! Greetings on the wire, and what comes first on a connection to another node of the quorum.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use broker_client::Handshake;
+use broker_common::address::Address;
+use bytes::Bytes;
+use controller::formation::{Greeting, Membership};
+use controller::image::voters::Voter;
+use protocol_codec::messages::quorum_hello::{
+    QuorumController, QuorumGreeting, QuorumVoter, Request, Response,
+};
+use protocol_codec::wire::EncodeError;
+use protocol_codec::{ErrorCode, StrBytes};
+
+use super::Identity;
+
+/// The versions of what nodes of the quorum say to each other that this release speaks.
+const VERSIONS: RangeInclusive<i16> = 0..=0;
+
+/// Who answers at an address that is listed without a node id, until he has said it.
+pub const UNKNOWN_NODE: i32 = -1;
+
+/// Why two nodes cannot speak to each other.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GreetingError {
+    #[error(
+        "it is of another release: it speaks the versions {min} to {max} of the quorum's protocol, \
+         and this node {} to {}", VERSIONS.start(), VERSIONS.end()
+    )]
+    Version { min: i16, max: i16 },
+    #[error("node {found} answers there instead of node {expected}")]
+    OtherNode { found: i32, expected: i32 },
+    #[error("it belongs to another cluster, {theirs}; this node is of {ours}")]
+    OtherCluster { theirs: Arc<str>, ours: Arc<str> },
+    #[error(
+        "it does not take this node for one of the cluster's: what the nodes log in as belongs into \
+         super.users of each"
+    )]
+    Denied,
+}
+
+/// What this node says of itself, and of where the controllers are.
+pub fn own(identity: &Identity) -> QuorumGreeting {
+    let controller = |(node_id, Address { host, port }): (i32, Address)| QuorumController {
+        node_id,
+        host: StrBytes::from(&*host),
+        port,
+    };
+    let controllers = identity.addresses().into_iter().map(controller).collect();
+    QuorumGreeting { controllers, ..encode(&identity.greeting()) }
+}
+
+fn encode(greeting: &Greeting) -> QuorumGreeting {
+    let voter =
+        |voter: &Voter| QuorumVoter { node_id: voter.node_id, directory_id: voter.directory_id };
+    let member_of = greeting.member_of.as_ref();
+    QuorumGreeting {
+        min_version: *VERSIONS.start(),
+        max_version: *VERSIONS.end(),
+        node_id: greeting.from.node_id,
+        directory_id: greeting.from.directory_id,
+        cluster_id: greeting.belongs_to.as_deref().map(StrBytes::from),
+        voters: member_of.map(|c| c.voters.iter().map(voter).collect()).unwrap_or_default(),
+        controllers: Vec::new(),
+        has_logs: greeting.has_logs,
+    }
+}
+
+/// Reads what another node says of itself.
+///
+/// # Errors
+/// There is no version that both speak.
+pub fn decode(greeting: &QuorumGreeting) -> Result<Greeting, GreetingError> {
+    let (min, max) = (greeting.min_version, greeting.max_version);
+    if min > *VERSIONS.end() || max < *VERSIONS.start() {
+        return Err(GreetingError::Version { min, max });
+    }
+    let voter =
+        |voter: &QuorumVoter| Voter { node_id: voter.node_id, directory_id: voter.directory_id };
+    let from = Voter { node_id: greeting.node_id, directory_id: greeting.directory_id };
+    let belongs_to: Option<Arc<str>> = greeting.cluster_id.as_deref().map(Into::into);
+    let voters: Vec<Voter> = greeting.voters.iter().map(voter).collect();
+    // Metadata always name the voters.
+    let cluster_id = belongs_to.clone().filter(|_| !voters.is_empty());
+    let member_of = cluster_id.map(|cluster_id| Membership { cluster_id, voters });
+    Ok(Greeting { from, belongs_to, member_of, has_logs: greeting.has_logs })
+}
+
+/// What a node answered that was greeted.
+///
+/// # Errors
+/// It does not speak to this node.
+pub fn answered(answer: &Response) -> Result<Greeting, GreetingError> {
+    if answer.error_code != ErrorCode::None.code() {
+        return Err(GreetingError::Denied);
+    }
+    decode(&answer.greeting)
+}
+
+/// Whether a node may be spoken to: it is of this cluster, or of none yet.
+///
+/// # Errors
+/// It is of another cluster.
+pub fn check_cluster(greeting: &Greeting, identity: &Identity) -> Result<(), GreetingError> {
+    match (&greeting.belongs_to, identity.cluster_id()) {
+        (Some(theirs), Some(ours)) if theirs != ours => {
+            Err(GreetingError::OtherCluster { theirs: theirs.clone(), ours: ours.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Takes over where the controllers are, from a node of this cluster.
+pub fn learn_addresses(greeting: &QuorumGreeting, identity: &Identity) {
+    let at = |one: &QuorumController| (one.node_id, Address::new(&*one.host, one.port));
+    let from = Voter { node_id: greeting.node_id, directory_id: greeting.directory_id };
+    identity.hear_of(from, greeting.controllers.iter().map(at));
+}
+
+/// Says so if a node is of another cluster that has the same id: both were started by themselves, with an
+/// id out of the same example.
+fn say_if_strange(greeting: &Greeting, identity: &Identity) {
+    if let Some(theirs) = &greeting.member_of
+        && greeting.is_from_other_cluster_than(&identity.greeting())
+    {
+        tracing::error!(
+            "Node {} has this cluster's ID, {}, but reports none of the same voters. The report can \
+             be outdated after disks were replaced. Compare `barnabas cluster status` on both \
+             nodes before you change or delete anything: different quorums mean two clusters",
+            greeting.from.node_id,
+            theirs.cluster_id
+        );
+    }
+}
+
+/// Greets one listed node on each new connection.
+#[derive(Debug)]
+pub(super) struct Hello {
+    pub(super) identity: Arc<Identity>,
+    /// Who is to answer; [`UNKNOWN_NODE`] until somebody has.
+    pub(super) node_id: Arc<AtomicI32>,
+}
+
+impl Handshake for Hello {
+    fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
+        broker_client::encode(0, 0, client_id, &Request { greeting: own(&self.identity) })
+    }
+
+    fn judge(&self, answer: Bytes) -> Result<(), String> {
+        let answer =
+            broker_client::decode::<Request>(0, answer).map_err(|error| error.to_string())?;
+        let greeting = answered(&answer).map_err(|error| error.to_string())?;
+        check_cluster(&greeting, &self.identity).map_err(|error| error.to_string())?;
+        say_if_strange(&greeting, &self.identity);
+        learn_addresses(&answer.greeting, &self.identity);
+        let found = greeting.from.node_id;
+        let expected = self.node_id.load(Ordering::Acquire);
+        if expected == UNKNOWN_NODE {
+            self.node_id.store(found, Ordering::Release);
+        } else if found != expected {
+            return Err(GreetingError::OtherNode { found, expected }.to_string());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol_codec::Uuid;
+
+    use super::*;
+
+    /// One that nobody lists leads, and others must answer it.
+    #[test]
+    fn who_greets_says_where_it_is() {
+        let voter = |node_id| Voter { node_id, directory_id: Uuid::ONE };
+        let identity = |node_id| Identity::new(voter(node_id), None);
+        let (unlisted, other) = (identity(4), identity(1));
+        let here = |port| Address::new("h", port);
+        unlisted.hear_of(voter(4), [(4, here(2)), (5, here(9))]);
+        other.hear_of(voter(3), [(4, here(1)), (5, here(5))]);
+        learn_addresses(&own(&unlisted), &other);
+        assert_eq!(other.address_of(4), Some(here(2)), "it knows best");
+        assert_eq!(other.address_of(5), Some(here(5)));
+    }
+
+    #[test]
+    fn what_is_heard_of_others_stays_short() {
+        let me = Voter { node_id: 1, directory_id: Uuid::ONE };
+        let identity = Identity::new(me, None);
+        let here = |port| Address::new("h", port);
+        identity.hear_of(me, (1..1000).map(|id| (id, here(1))));
+        for node_id in 1000..2000 {
+            identity.hear_of(Voter { node_id, ..me }, [(node_id, here(1))]);
+        }
+        assert_eq!(own(&identity).controllers.len(), 64);
+        identity.hear_of(me, [(1, here(2))]);
+        assert_eq!(identity.address_of(1), Some(here(2)), "who is known may move");
+    }
+
+    /// It has joined a cluster and was not filled yet.
+    #[test]
+    fn a_node_without_metadata_says_to_which_cluster_it_belongs() {
+        let me = Voter { node_id: 2, directory_id: Uuid::ONE };
+        let identity = Identity::new(me, Some("c".into()));
+        let greeting = decode(&encode(&identity.greeting())).unwrap();
+        assert_eq!(
+            greeting,
+            Greeting { from: me, belongs_to: Some("c".into()), member_of: None, has_logs: false }
+        );
+
+        let of_other = Identity::new(me, None);
+        assert_eq!(check_cluster(&greeting, &of_other), Ok(()));
+        of_other.belong_to("d".into());
+        assert!(check_cluster(&greeting, &of_other).is_err());
+    }
+}

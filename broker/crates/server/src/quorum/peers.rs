@@ -1,0 +1,316 @@
+//! The connections to the other listed nodes of the quorum: raft's messages go by one, commands to the
+//! active controller by another, because a command waits until raft has agreed on it. A node that does
+//! not vote has no messages to send, and asks by that connection for what is committed.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use broker_client::{Client, ClientConfig, ClientError, Link, Security};
+use broker_config::PeerConfig;
+use broker_config::quorum::ListedNode;
+use bytes::Bytes;
+use controller::formation::Greeting;
+use controller::{BoxFuture, ControllerHandle, ForwardError, Peers};
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::quorum_messages::RaftMessage;
+use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
+use tokio::runtime::Handle;
+
+use super::Identity;
+use super::greeting::{self, Hello, UNKNOWN_NODE};
+
+/// All other nodes of the quorum.
+#[derive(Debug)]
+pub struct QuorumPeers {
+    identity: Arc<Identity>,
+    /// This node, if it is listed by its id. It is not connected to.
+    own: Option<i32>,
+    /// As the configuration lists them.
+    peers: Vec<Arc<Peer>>,
+    /// Those that it does not list, by node id, from when there is something to say to them.
+    met: Mutex<BTreeMap<i32, Arc<Peer>>>,
+    shared: ClientConfig,
+    /// A node that does not respond to raft's messages for this long gets a new connection.
+    message_timeout: Duration,
+    runtime: Handle,
+    /// Who is told when a node is gone, once it runs.
+    controller: OnceLock<ControllerHandle>,
+}
+
+#[derive(Debug)]
+struct Peer {
+    node_id: Arc<AtomicI32>,
+    messages: Client,
+    commands: Client,
+}
+
+impl QuorumPeers {
+    /// Connects to each listed node but this one, as controllers' listeners want it. Must run within the
+    /// runtime.
+    pub fn connect(
+        identity: &Arc<Identity>,
+        listed: &[ListedNode],
+        config: &PeerConfig,
+        security: Security,
+    ) -> Self {
+        let me = identity.me().node_id;
+        let request_timeout = config.controller_request_timeout;
+        let shared = ClientConfig { request_timeout, ..ClientConfig::for_peer(config, security) };
+        let message_timeout = config.quorum_request_timeout;
+        let others = listed.iter().filter(|node| node.node_id != Some(me));
+        let own = listed.iter().any(|node| node.node_id == Some(me)).then_some(me);
+        let connect = |node| Arc::new(Peer::connect(identity, node, &shared, message_timeout));
+        Self {
+            identity: identity.clone(),
+            own,
+            peers: others.map(connect).collect(),
+            met: Mutex::default(),
+            shared,
+            message_timeout,
+            runtime: Handle::current(),
+            controller: OnceLock::new(),
+        }
+    }
+
+    /// Tells the controller when a node is gone, and when it is back.
+    pub fn watch(&self, controller: &ControllerHandle) {
+        let met = self.met.lock();
+        let _first = self.controller.set(controller.clone());
+        self.peers.iter().chain(met.values()).for_each(|peer| self.watch_peer(peer));
+    }
+
+    fn watch_peer(&self, peer: &Peer) {
+        let Some(controller) = self.controller.get().cloned() else { return };
+        let (node_id, mut link) = (peer.node_id.clone(), peer.messages.link());
+        self.runtime.spawn(async move {
+            let is_lost = |link: &Link| matches!(link, Link::Lost(_));
+            // Both end with the client, when this node stops.
+            while link.wait_for(is_lost).await.is_ok() {
+                controller.peer_lost(node_id.load(Ordering::Acquire));
+                let connected = link.wait_for(|link| *link == Link::Connected).await;
+                if connected.is_err() {
+                    return;
+                }
+                controller.peer_found(node_id.load(Ordering::Acquire));
+            }
+        });
+    }
+
+    /// The node ids of all who are listed. Who has none in the list and has not been met yet stands there
+    /// as a number that no node has; where only addresses are listed, this node meets itself too.
+    pub fn listed(&self) -> Vec<i32> {
+        let others = self.peers.iter().map(|peer| peer.node_id.load(Ordering::Acquire));
+        others.chain(self.own).collect()
+    }
+
+    /// Greets every node. Those that do not answer are left out.
+    pub(super) async fn greet(&self) -> Vec<Greeting> {
+        let greeting = greeting::own(&self.identity);
+        let request = quorum_hello::Request { greeting };
+        let mut greetings = Vec::new();
+        for peer in &self.peers {
+            if *peer.commands.link().borrow() != Link::Connected {
+                continue;
+            }
+            if let Ok(answer) = peer.commands.call(0, &request).await {
+                greetings.extend(greeting::answered(&answer));
+            }
+        }
+        greetings
+    }
+
+    /// Says who cannot be reached and why, if anybody.
+    pub fn missing(&self) -> Option<String> {
+        let missing: Vec<String> = self.peers.iter().filter_map(|peer| peer.trouble()).collect();
+        let all = self.peers.len() + usize::from(self.own.is_some());
+        let count = missing.len();
+        (count > 0).then(|| format!("waiting for {count} of {all} voters: {}", missing.join("; ")))
+    }
+
+    /// The way to a node: where the configuration says it is, or else where it says so itself.
+    fn find(&self, node_id: i32) -> Option<Arc<Peer>> {
+        let is_it = |peer: &&Arc<Peer>| peer.node_id.load(Ordering::Acquire) == node_id;
+        if let Some(listed) = self.peers.iter().find(is_it) {
+            return Some(listed.clone());
+        }
+        let address = self.identity.address_of(node_id)?;
+        let mut met = self.met.lock();
+        if let Some(known) = met.get(&node_id).filter(|peer| *peer.messages.address() == address) {
+            return Some(known.clone());
+        }
+        // Controllers ask from threads of their own.
+        let _runtime = self.runtime.enter();
+        let node = ListedNode { node_id: Some(node_id), address };
+        let peer =
+            Arc::new(Peer::connect(&self.identity, &node, &self.shared, self.message_timeout));
+        self.watch_peer(&peer);
+        met.insert(node_id, peer.clone());
+        Some(peer)
+    }
+
+    fn cluster_id(&self) -> protocol_codec::StrBytes {
+        self.identity.cluster_id().map(|id| (&**id).into()).unwrap_or_default()
+    }
+}
+
+impl Peer {
+    fn connect(
+        identity: &Arc<Identity>,
+        node: &ListedNode,
+        shared: &ClientConfig,
+        message_timeout: Duration,
+    ) -> Self {
+        let node_id = Arc::new(AtomicI32::new(node.node_id.unwrap_or(UNKNOWN_NODE)));
+        let hello = Hello { identity: identity.clone(), node_id: node_id.clone() };
+        let commands = ClientConfig { handshake: Some(Arc::new(hello)), ..shared.clone() };
+        let messages = ClientConfig { request_timeout: message_timeout, ..commands.clone() };
+        Self {
+            node_id,
+            messages: Client::connect(node.address.clone(), messages),
+            commands: Client::connect(node.address.clone(), commands),
+        }
+    }
+
+    fn trouble(&self) -> Option<String> {
+        let address = self.messages.address();
+        match &*self.messages.link().borrow() {
+            Link::Connected => None,
+            Link::Connecting => Some(format!("{address} (connecting)")),
+            Link::Lost(why) => Some(format!("{address} ({why})")),
+        }
+    }
+}
+
+impl Peers for QuorumPeers {
+    fn send(&self, node_id: i32, messages: Vec<RaftMessage>) {
+        let Some(peer) = self.find(node_id) else { return };
+        let request = quorum_messages::Request {
+            cluster_id: self.cluster_id(),
+            from_node: self.identity.me().node_id,
+            to_node: node_id,
+            messages,
+        };
+        // Raft says everything again. The answer says no more than that it has arrived.
+        if let Err(error) = peer.messages.start(0, &request) {
+            tracing::debug!(node_id, %error, "Messages of the quorum are dropped");
+        }
+    }
+
+    fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+        let clients = self.find(node_id).map(|peer| (peer.commands.clone(), peer.messages.link()));
+        let request = quorum_command::Request {
+            cluster_id: self.cluster_id(),
+            from_node: self.identity.me().node_id,
+            command,
+        };
+        Box::pin(async move {
+            let (client, mut link) = clients.ok_or(ForwardError::NotSent)?;
+            if matches!(&*link.borrow(), Link::Lost(_)) {
+                return Err(ForwardError::NotSent);
+            }
+            let answer = tokio::select! {
+                answer = client.call(0, &request) => answer,
+                // A machine that is frozen or cut off is found out there, and long before.
+                _lost = link.wait_for(|link| matches!(link, Link::Lost(_))) => {
+                    return Err(ForwardError::NoAnswer);
+                }
+            };
+            let answer = answer.map_err(|error| unanswered(&error))?;
+            let is_decided = answer.error_code == i16::from(ErrorCode::None);
+            is_decided.then_some(answer.outcome).ok_or(ForwardError::NotSent)
+        })
+    }
+
+    fn fetch(
+        &self,
+        node_id: i32,
+        mut request: quorum_fetch::Request,
+    ) -> BoxFuture<Result<quorum_fetch::Response, ForwardError>> {
+        let client = self.find(node_id).map(|peer| peer.messages.clone());
+        request.cluster_id = self.cluster_id();
+        Box::pin(async move {
+            let client = client.ok_or(ForwardError::NotSent)?;
+            client.call(0, &request).await.map_err(|error| unanswered(&error))
+        })
+    }
+}
+
+fn unanswered(error: &ClientError) -> ForwardError {
+    match error {
+        ClientError::Unreachable { .. } | ClientError::Busy(_) | ClientError::Encode(_) => {
+            ForwardError::NotSent
+        }
+        ClientError::Disconnected { .. } | ClientError::Decode(_) => ForwardError::NoAnswer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use controller::Voter;
+    use protocol_codec::Uuid;
+    use protocol_codec::frame::encode_response;
+    use tokio::io::AsyncWriteExt;
+
+    use broker_common::address::Address;
+
+    use super::*;
+
+    /// So it can be sent to another node at once.
+    #[tokio::test]
+    async fn a_command_for_a_lost_node_is_known_not_to_be_sent() {
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let me = Voter { node_id: 1, directory_id: Uuid::ONE };
+        let lost = ListedNode { node_id: Some(2), address: Address::new("127.0.0.1", port) };
+        let peers = QuorumPeers::connect(
+            &Arc::new(Identity::new(me, None)),
+            &[lost],
+            &PeerConfig::with(&[]),
+            Security::default(),
+        );
+        let mut link = peers.peers[0].messages.link();
+        link.wait_for(|link| matches!(link, Link::Lost(_))).await.unwrap();
+        for _ in 0..20 {
+            assert_eq!(peers.forward(2, Bytes::new()).await, Err(ForwardError::NotSent));
+        }
+    }
+
+    /// Starts a peer that completes the handshake of each connection and never responds again.
+    async fn unresponsive_peer() -> Address {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        let identity = Identity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
+        let response =
+            quorum_hello::Response { greeting: greeting::own(&identity), ..Default::default() };
+        let frame = encode_response::<quorum_hello::Request>(BytesMut::new(), 0, 0, &response);
+        let frame = frame.unwrap().buf;
+        tokio::spawn(async move {
+            let mut streams = Vec::new();
+            while let Ok((mut stream, _)) = listener.accept().await {
+                stream.write_all(&frame).await.unwrap();
+                streams.push(stream);
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn commands_and_raft_messages_time_out_as_configured() {
+        let config = PeerConfig::with(&[
+            "controller.socket.timeout.ms=20",
+            "controller.quorum.request.timeout.ms=1001",
+        ]);
+        let identity = Arc::new(Identity::new(Voter { node_id: 1, directory_id: Uuid::ONE }, None));
+        let listed = ListedNode { node_id: Some(2), address: unresponsive_peer().await };
+        let peers = QuorumPeers::connect(&identity, &[listed], &config, Security::default());
+        let peer = &peers.peers[0];
+        for (client, expected) in [(&peer.commands, " 20 ms"), (&peer.messages, " 1001 ms")] {
+            client.link().wait_for(|link| *link == Link::Connected).await.unwrap();
+            let error = client.call(0, &quorum_hello::Request::default()).await.unwrap_err();
+            assert!(error.to_string().ends_with(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! The quotas of clients: who is slowed down, and for how long.
+//!
+//! Where no quota is set a request costs one look at an atomic. Where some are, a connection remembers
+//! what applies to its client, so that requests of different clients share no lock.
+//!
+//! A client makes up its id. So a long one is kept as a short one, one user's many ids take no room from
+//! others, and nothing is kept of who has not logged in.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use aws_lc_rs::digest;
+use broker_common::clock::Clock;
+use broker_config::quota::Windows;
+use broker_security::context::ConnectionInfo;
+use controller::image::client_quotas::{ClientQuotasImage, Limit, QuotaKey, Share};
+use parking_lot::Mutex;
+use protocol_codec::ApiKey;
+
+use super::cpu_time::CpuTime;
+use super::meters::{Meter, Metered, Meters};
+use super::{Quota, Usage};
+
+/// The quotas that are kept here: the controller looks after mutations, the listeners after connections.
+const KEYS: [QuotaKey; 3] =
+    [QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate, QuotaKey::RequestPercentage];
+
+/// Percent of one processor for a second of its time.
+const PERCENT: f64 = 100.0;
+
+/// Of so many client ids a user's use is measured apart.
+const CLIENT_IDS_MAX: usize = 25_000;
+
+/// A client id that has more bytes is kept by its first ones and its digest.
+const CLIENT_ID_BYTES_MAX: usize = 128;
+const CLIENT_ID_BYTES_SHOWN: usize = 60;
+
+/// Measures all clients, and throttles those that use more than they may.
+#[derive(Debug)]
+pub struct ClientQuotas {
+    clock: Clock,
+    rules: ArcSwap<Rules>,
+    /// The number of the newest rules; 0 as long as there are none.
+    generation: AtomicU64,
+    meters: [Meters<Share>; KEYS.len()],
+}
+
+/// What operators have set.
+#[derive(Debug, Default)]
+struct Rules {
+    generation: u64,
+    quotas: ClientQuotasImage,
+    limits_cpu_time: bool,
+}
+
+/// What a connection remembers of its client's quotas.
+#[derive(Debug, Default)]
+pub struct Account {
+    pub cpu_time: CpuTime,
+    client: Mutex<Option<Client>>,
+}
+
+/// Who has sent the last request of a connection.
+#[derive(Debug)]
+struct Client {
+    generation: u64,
+    user: Arc<str>,
+    /// As [`short`] makes it.
+    client_id: Box<str>,
+    charges: [Option<Charge>; KEYS.len()],
+}
+
+#[derive(Debug)]
+struct Charge {
+    meter: Arc<Meter>,
+    limit: f64,
+}
+
+impl ClientQuotas {
+    pub fn new(clock: Clock, windows: Windows) -> Self {
+        Self {
+            clock,
+            rules: ArcSwap::default(),
+            generation: AtomicU64::new(0),
+            meters: KEYS.map(|_| Meters::new(windows, CLIENT_IDS_MAX)),
+        }
+    }
+
+    /// Takes over what operators have set. What was measured stays.
+    pub fn follow(&self, quotas: &ClientQuotasImage) {
+        let has_any = KEYS.into_iter().any(|key| quotas.has(key));
+        let generation = self.rules.load().generation + 1;
+        let limits_cpu_time = quotas.has(QuotaKey::RequestPercentage);
+        self.rules.store(Arc::new(Rules { generation, quotas: quotas.clone(), limits_cpu_time }));
+        self.generation.store(if has_any { generation } else { 0 }, Ordering::Release);
+    }
+
+    /// Takes the usage down at a time of [`Clock::monotonic_ms`].
+    pub fn record_at(&self, usage: &Usage<'_>, now_ms: i64) -> Duration {
+        let generation = self.generation.load(Ordering::Acquire);
+        if generation == 0 {
+            return Duration::ZERO;
+        }
+        let cpu_time = usage.connection.extensions.get::<Account>().cpu_time.take();
+        if usage.is_between_brokers || usage.connection.is_stranger() {
+            return Duration::ZERO;
+        }
+        let used = |key| match key {
+            QuotaKey::ProducerByteRate if usage.api == ApiKey::Produce => {
+                Some(usage.request_bytes as f64)
+            }
+            QuotaKey::ConsumerByteRate if usage.api == ApiKey::ShareFetch => {
+                Some(usage.acquired_bytes as f64)
+            }
+            // As in Kafka, a producer that wants no answer pays by its bytes alone.
+            QuotaKey::RequestPercentage if usage.is_answered => {
+                Some(cpu_time.as_secs_f64() * PERCENT)
+            }
+            _ => None,
+        };
+        let throttle_ms = self.with_client(usage.connection, usage.client_id, now_ms, |client| {
+            let charges = KEYS.into_iter().zip(&self.meters).zip(&client.charges);
+            let times = charges.filter_map(|((key, meters), charge)| {
+                let (charge, amount) = (charge.as_ref()?, used(key)?);
+                let measured = charge.meter.record(amount, now_ms);
+                let excess_ms = measured.excess_ms(charge.limit)?;
+                let throttle_ms = match key {
+                    QuotaKey::RequestPercentage => a_moment(excess_ms, meters.windows()),
+                    _ => excess_ms,
+                };
+                charge.meter.note_throttled(throttle_ms, now_ms);
+                Some(throttle_ms)
+            });
+            times.max().unwrap_or(0)
+        });
+        Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
+    }
+
+    /// See [`Quota::admit_fetch`]. At a time of [`Clock::monotonic_ms`].
+    pub fn admit_fetch_at(
+        &self,
+        connection: &ConnectionInfo,
+        client_id: &str,
+        bytes: usize,
+        now_ms: i64,
+    ) -> Duration {
+        let [_, _, request] = &self.meters;
+        let throttle_ms = self.with_client(connection, client_id, now_ms, |client| {
+            let [_, fetch_charge, request_charge] = &client.charges;
+            // What the request itself takes is taken down when it is answered.
+            let excess_ms = request_charge.as_ref().and_then(|charge| {
+                let excess_ms = charge.meter.measure(now_ms).excess_ms(charge.limit)?;
+                Some(a_moment(excess_ms, request.windows()))
+            });
+            if let Some(excess_ms) = excess_ms {
+                return excess_ms;
+            }
+            let Some(Charge { meter, limit }) = fetch_charge else { return 0 };
+            let Err(excess_ms) = meter.admit(bytes as f64, *limit, now_ms) else { return 0 };
+            meter.note_throttled(excess_ms, now_ms);
+            excess_ms
+        });
+        Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
+    }
+
+    /// What is used at the moment where there are quotas, by key.
+    pub fn metered(&self) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
+        self.metered_at(self.clock.monotonic_ms())
+    }
+
+    pub fn metered_at(&self, now_ms: i64) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
+        KEYS.into_iter().zip(&self.meters).map(move |(key, meters)| (key, meters.all(now_ms)))
+    }
+
+    /// Does something with the quotas of the client that has sent a request.
+    fn with_client<T>(
+        &self,
+        connection: &ConnectionInfo,
+        client_id: &str,
+        now_ms: i64,
+        act: impl FnOnce(&Client) -> T,
+    ) -> T {
+        let user = &connection.principal().name;
+        let generation = self.generation.load(Ordering::Acquire);
+        let short_id = short(client_id);
+        let mut client = connection.extensions.get::<Account>().client.lock();
+        let known = client.take().filter(|known| {
+            known.generation == generation && known.user == *user && *known.client_id == *short_id
+        });
+        let known = known.unwrap_or_else(|| self.client(user, client_id, now_ms));
+        act(client.insert(known))
+    }
+
+    fn client(&self, user: &Arc<str>, client_id: &str, now_ms: i64) -> Client {
+        let rules = self.rules.load();
+        let owner = Share { user: user.clone(), ..Share::default() };
+        let short_id = short(client_id);
+        let charge = |(key, meters): (QuotaKey, &Meters<Share>)| {
+            let Limit { mut share, amount } = rules.quotas.limit(key, user, client_id)?;
+            if !share.client_id.is_empty() {
+                share.client_id = Arc::from(&*short_id);
+            }
+            Some(Charge { meter: meters.of(&share, &owner, now_ms)?, limit: amount })
+        };
+        let [produce, fetch, request] = &self.meters;
+        Client {
+            generation: rules.generation,
+            user: user.clone(),
+            client_id: (&*short_id).into(),
+            charges: [(KEYS[0], produce), (KEYS[1], fetch), (KEYS[2], request)].map(charge),
+        }
+    }
+}
+
+impl Quota for ClientQuotas {
+    fn record(&self, usage: &Usage<'_>) -> Duration {
+        if self.generation.load(Ordering::Acquire) == 0 {
+            return Duration::ZERO;
+        }
+        self.record_at(usage, self.clock.monotonic_ms())
+    }
+
+    fn fetch_bytes_max(&self, connection: &ConnectionInfo, client_id: &str) -> usize {
+        if self.generation.load(Ordering::Acquire) == 0 {
+            return usize::MAX;
+        }
+        let [_, fetch, _] = &self.meters;
+        let now_ms = self.clock.monotonic_ms();
+        self.with_client(connection, client_id, now_ms, |client| {
+            let [_, charge, _] = &client.charges;
+            charge.as_ref().map_or(usize::MAX, |charge| {
+                // A cast that stops at the ends.
+                fetch.windows().most_at_once(charge.limit) as usize
+            })
+        })
+    }
+
+    fn admit_fetch(&self, connection: &ConnectionInfo, client_id: &str, bytes: usize) -> Duration {
+        if self.generation.load(Ordering::Acquire) == 0 {
+            return Duration::ZERO;
+        }
+        self.admit_fetch_at(connection, client_id, bytes, self.clock.monotonic_ms())
+    }
+
+    fn wants_cpu_time(&self) -> bool {
+        self.generation.load(Ordering::Acquire) != 0 && self.rules.load().limits_cpu_time
+    }
+}
+
+/// Time is not paid back: who has used much of it is held up for a moment, again and again.
+fn a_moment(excess_ms: i64, windows: Windows) -> i64 {
+    excess_ms.min(windows.sample_ms)
+}
+
+/// What is kept of a client id.
+fn short(client_id: &str) -> Cow<'_, str> {
+    if client_id.len() <= CLIENT_ID_BYTES_MAX {
+        return Cow::Borrowed(client_id);
+    }
+    let mut end = CLIENT_ID_BYTES_SHOWN;
+    while !client_id.is_char_boundary(end) {
+        end -= 1;
+    }
+    let mut short = client_id.get(..end).unwrap_or_default().to_owned();
+    short.push('~');
+    for byte in digest::digest(&digest::SHA256, client_id.as_bytes()).as_ref() {
+        let _ = write!(short, "{byte:02x}");
+    }
+    Cow::Owned(short)
+}

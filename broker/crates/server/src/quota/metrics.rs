@@ -1,0 +1,103 @@
+//! What clients use where there are quotas, and for how long they are held up: under the names that the
+//! JMX exporter gives Kafka's metrics.
+
+use broker_common::prometheus::exposition::Exposition;
+use controller::image::client_quotas::QuotaKey;
+
+use crate::quota::Quotas;
+
+/// Names and descriptions of one kind of use: how fast it goes, and the time that is waited for it.
+type Names = [(&'static str, &'static str); 2];
+
+const THROTTLED: &str = "Milliseconds for which clients were throttled lately, on average.";
+
+const PRODUCED: Names = [
+    ("kafka_server_produce_byte_rate", "Bytes a second that are produced."),
+    ("kafka_server_produce_throttle_time", THROTTLED),
+];
+
+const FETCHED: Names = [
+    ("kafka_server_fetch_byte_rate", "Bytes a second that are fetched."),
+    ("kafka_server_fetch_throttle_time", THROTTLED),
+];
+
+const REQUESTS: Names = [
+    ("kafka_server_request_request_time", "Percent of one processor that requests take."),
+    ("kafka_server_request_throttle_time", THROTTLED),
+];
+
+pub fn collect(quotas: &Quotas, out: &mut Exposition) {
+    for (key, shares) in quotas.clients.metered() {
+        let [rate, throttled] = match key {
+            QuotaKey::ProducerByteRate => PRODUCED,
+            QuotaKey::ConsumerByteRate => FETCHED,
+            _ => REQUESTS,
+        };
+        for metered in shares {
+            let labels = [("user", &*metered.share.user), ("client_id", &*metered.share.client_id)];
+            out.gauge(rate.0, rate.1, &labels, metered.per_second);
+            if let Some(throttle_ms) = metered.throttle_ms {
+                out.gauge(throttled.0, throttled.1, &labels, throttle_ms);
+            }
+        }
+    }
+    let (name, help) = (
+        "kafka_server_socket_server_metrics_connection_accept_rate",
+        "Connections a second: to a listener, and from an address that has a quota.",
+    );
+    for metered in quotas.connections.listeners() {
+        out.gauge(name, help, &[("listener", &*metered.share)], metered.per_second);
+    }
+    for metered in quotas.connections.addresses() {
+        out.gauge(name, help, &[("ip", &metered.share.to_string())], metered.per_second);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller::image::client_quotas::USER;
+    use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+    use protocol_codec::ApiKey;
+
+    use super::*;
+    use crate::quota::{Quota, Usage};
+    use broker_common::clock::Clock;
+    use broker_config::{BrokerConfig, SecurityProtocol, Sources};
+    use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_usage_of_a_client_with_a_quota_is_exported() {
+        let config = BrokerConfig::load(&Sources::default()).unwrap().config;
+        let quotas = Quotas::new(Clock::new(), &config);
+        let key = QuotaKey::ProducerByteRate.name().into();
+        let entity = vec![(USER.into(), None)];
+        let record = MetadataRecord::ClientQuota { entity, key, value: Some(1.0) };
+        let image = apply(&MetadataImage::default(), LogPosition::default(), &[record]).unwrap();
+        quotas.follow(&image.client_quotas);
+        let (name, protocol) = ("CLIENTS".into(), SecurityProtocol::Plaintext);
+        let listener = ListenerInfo { name, kind: ListenerKind::Broker, protocol };
+        let peer = "127.0.0.1:1".parse().unwrap();
+        quotas.connections.arrive(std::net::SocketAddr::ip(&peer), &listener.name);
+        let connection = &ConnectionInfo::new(0, &listener, peer);
+        let usage = Usage {
+            connection,
+            client_id: "writer",
+            api: ApiKey::Produce,
+            request_bytes: 5000,
+            acquired_bytes: 0,
+            is_answered: true,
+            is_between_brokers: false,
+        };
+        assert!(!quotas.clients.record(&usage).is_zero());
+        let mut out = Exposition::default();
+        collect(&quotas, &mut out);
+        let text = out.finish();
+        for start in [
+            "kafka_server_produce_byte_rate{user=\"ANONYMOUS\",client_id=\"\"} ",
+            "kafka_server_produce_throttle_time{user=\"ANONYMOUS\",client_id=\"\"} ",
+            "kafka_server_socket_server_metrics_connection_accept_rate{listener=\"CLIENTS\"} 0.1",
+        ] {
+            assert!(text.lines().any(|line| line.starts_with(start)), "{start}\n{text}");
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! The quotas with a made-up clock, and beside what Kafka's own classes say.
+
+mod connections;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::clock::Clock;
+use broker_common::principal::Principal;
+use broker_config::quota::Windows;
+use broker_config::{BrokerConfig, SecurityProtocol, Sources};
+use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
+use controller::image::client_quotas::{ClientQuotasImage, QuotaKey};
+use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+use protocol_codec::ApiKey;
+
+use super::Account;
+use super::rate::Rate;
+use super::{ClientQuotas, Usage, cpu_time};
+
+const WINDOWS: Windows = Windows { samples: 11, sample_ms: 1000 };
+
+/// A megabyte.
+const MB: usize = 1 << 20;
+
+/// An entity, such as `("user", "alice")`, where an empty name is the default; and one of its quotas.
+type Set<'a> = (&'a [(&'a str, &'a str)], QuotaKey, f64);
+
+pub(super) fn image(quotas: &[Set<'_>]) -> ClientQuotasImage {
+    let record = |(entity, key, value): &Set<'_>| {
+        let part = |(kind, name): &(&str, &str)| {
+            ((*kind).into(), (!name.is_empty()).then(|| (*name).into()))
+        };
+        let mut entity: Vec<_> = entity.iter().map(part).collect();
+        entity.sort();
+        MetadataRecord::ClientQuota { entity, key: key.name().into(), value: Some(*value) }
+    };
+    let records: Vec<_> = quotas.iter().map(record).collect();
+    let position = LogPosition { index: 1, term: 1 };
+    apply(&MetadataImage::default(), position, &records).unwrap().client_quotas
+}
+
+fn quotas(image: &ClientQuotasImage) -> ClientQuotas {
+    let quotas = ClientQuotas::new(Clock::new(), WINDOWS);
+    quotas.follow(image);
+    quotas
+}
+
+fn connection(user: &str) -> ConnectionInfo {
+    let name: Arc<str> = "SSL".into();
+    let protocol = SecurityProtocol::Ssl;
+    let listener = ListenerInfo { name, kind: ListenerKind::Broker, protocol };
+    let info = ConnectionInfo::new(0, &listener, "127.0.0.1:1".parse().unwrap());
+    info.authenticated_as(Principal::user(user));
+    info
+}
+
+fn produce<'a>(connection: &'a ConnectionInfo, client_id: &'a str, bytes: usize) -> Usage<'a> {
+    Usage {
+        connection,
+        client_id,
+        api: ApiKey::Produce,
+        request_bytes: bytes,
+        acquired_bytes: 0,
+        is_answered: true,
+        is_between_brokers: false,
+    }
+}
+
+fn ms(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap()
+}
+
+/// The bytes that a producer gets through in so long a time, with requests that take a millisecond.
+fn produced(quotas: &ClientQuotas, usage: &Usage<'_>, until_ms: i64) -> usize {
+    let (mut now_ms, mut bytes) = (0, 0);
+    while now_ms < until_ms {
+        bytes += usage.request_bytes;
+        now_ms += 1 + ms(quotas.record_at(usage, now_ms));
+    }
+    bytes
+}
+
+/// The bytes that a consumer gets in so long a time, which takes a new connection every time, and waits for no longer than it must.
+fn fetched(quotas: &ClientQuotas, user: &str, at_once: usize, until_ms: i64) -> usize {
+    let mut bytes = 0;
+    for now_ms in 0..until_ms {
+        if quotas.admit_fetch_at(&connection(user), "", at_once, now_ms).is_zero() {
+            bytes += at_once;
+        }
+    }
+    bytes
+}
+
+#[test]
+fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
+    let alice: &[_] = &[("user", "alice")];
+    let quotas = quotas(&image(&[
+        (alice, QuotaKey::ProducerByteRate, MB as f64),
+        (alice, QuotaKey::ConsumerByteRate, 2.0 * MB as f64),
+    ]));
+    let (alice, bob) = (connection("alice"), connection("bob"));
+    // Whole windows: after a silence a client may use those of ten seconds at once, as in Kafka.
+    let seconds = 33;
+    let written = produced(&quotas, &produce(&alice, "p", MB / 8), seconds * 1000);
+    let read = fetched(&quotas, "alice", MB / 4, seconds * 1000);
+    for (bytes, wanted) in [(written, MB), (read, 2 * MB)] {
+        let rate = bytes as f64 / seconds as f64;
+        assert!((rate / wanted as f64 - 1.0).abs() < 0.1, "{rate} instead of {wanted}");
+    }
+    // A request after the other, and never a pause.
+    let free = produced(&quotas, &produce(&bob, "p", MB), 1000);
+    assert_eq!(free, 1000 * MB);
+}
+
+#[test]
+fn connections_of_one_user_share_his_quota_and_client_ids_have_their_own() {
+    let quotas = quotas(&image(&[
+        (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
+        (&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0),
+    ]));
+    let (first, second, bob) = (connection("alice"), connection("alice"), connection("bob"));
+    assert_eq!(quotas.record_at(&produce(&first, "a", 10_000), 0), Duration::ZERO);
+    // Twice as much as there may be in ten seconds.
+    assert_eq!(quotas.record_at(&produce(&second, "b", 10_000), 0), Duration::from_secs(10));
+    assert_eq!(quotas.record_at(&produce(&bob, "a", 10_000), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&bob, "b", 10_000), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&bob, "a", 5000), 0), Duration::from_secs(5));
+}
+
+/// Kafka's `DefaultQuotaCallback` looks up only quotas of users for an empty client ID.
+#[test]
+fn only_user_quotas_apply_to_an_empty_client_id() {
+    let quotas = quotas(&image(&[
+        (&[("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", ""), ("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", "alice"), ("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
+        (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
+    ]));
+    let (alice, bob) = (connection("alice"), connection("bob"));
+    assert_eq!(quotas.record_at(&produce(&bob, "", 20_000), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&alice, "", 20_000), 0), Duration::from_secs(10));
+}
+
+#[test]
+fn a_changed_quota_holds_for_the_next_request_and_what_was_measured_counts() {
+    let alice: &[_] = &[("user", "alice")];
+    let of = |rate| image(&[(alice, QuotaKey::ProducerByteRate, rate)]);
+    let quotas = quotas(&of(10_000.0));
+    let alice = connection("alice");
+    assert_eq!(quotas.record_at(&produce(&alice, "a", 10_000), 0), Duration::ZERO);
+    quotas.follow(&of(500.0));
+    assert_eq!(quotas.record_at(&produce(&alice, "a", 0), 0), Duration::from_secs(10));
+    quotas.follow(&ClientQuotasImage::default());
+    assert_eq!(quotas.record_at(&produce(&alice, "a", 10_000), 0), Duration::ZERO);
+}
+
+#[test]
+fn brokers_among_themselves_are_never_throttled() {
+    let quotas = quotas(&image(&[(&[("user", "")], QuotaKey::ProducerByteRate, 1.0)]));
+    let broker = connection("broker");
+    let usage = produce(&broker, "", MB);
+    let between = Usage { is_between_brokers: true, ..usage };
+    assert_eq!(quotas.record_at(&between, 0), Duration::ZERO);
+    assert!(quotas.record_at(&usage, 0) > Duration::ZERO);
+}
+
+#[test]
+fn a_batch_larger_than_the_quota_is_read_after_a_silence() {
+    let quotas = quotas(&image(&[(&[("user", "")], QuotaKey::ConsumerByteRate, 1000.0)]));
+    let fetch = |bytes, now_ms| ms(quotas.admit_fetch_at(&connection("alice"), "", bytes, now_ms));
+    assert_eq!(fetch(MB, 0), 0);
+    assert!(fetch(1, 0) > 1_000_000);
+    assert!(fetch(1, WINDOWS.memory_ms() - 1) > 0);
+    assert_eq!(fetch(MB, WINDOWS.memory_ms()), 0);
+}
+
+#[test]
+fn nothing_is_kept_of_who_has_not_logged_in() {
+    let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1.0)]));
+    let protocol = SecurityProtocol::SaslPlaintext;
+    let listener = ListenerInfo { name: "S".into(), kind: ListenerKind::Broker, protocol };
+    let stranger = ConnectionInfo::new(0, &listener, "127.0.0.1:1".parse().unwrap());
+    assert_eq!(quotas.record_at(&produce(&stranger, "made up", MB), 0), Duration::ZERO);
+    assert_eq!(quotas.metered_at(0).map(|(_, metered)| metered.len()).sum::<usize>(), 0);
+}
+
+/// He is measured as one for the rest of them, and others go on as before.
+#[test]
+fn a_user_with_very_many_client_ids_takes_no_room_from_others() {
+    let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
+    let (alice, bob) = (connection("alice"), connection("bob"));
+    for id in 0..25_000 {
+        quotas.record_at(&produce(&alice, &format!("{id}"), 1), 0);
+    }
+    let bytes = 10_000;
+    assert_eq!(quotas.record_at(&produce(&alice, "one", bytes), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&alice, "two", bytes), 0), Duration::from_secs(10));
+    assert_eq!(quotas.record_at(&produce(&bob, "a", bytes), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&bob, "b", bytes), 0), Duration::ZERO);
+}
+
+#[test]
+fn long_client_ids_are_kept_as_short_ones() {
+    let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
+    let alice = connection("alice");
+    let long = "ü".repeat(15_000);
+    let other = format!("{long}!");
+    for id in [&long, &other] {
+        assert_eq!(quotas.record_at(&produce(&alice, id, 10_000), 0), Duration::ZERO);
+    }
+    assert_eq!(quotas.record_at(&produce(&alice, &long, 1000), 0), Duration::from_secs(1));
+    let shares = quotas.metered_at(0).flat_map(|(_, metered)| metered);
+    let lengths: Vec<_> = shares.map(|metered| metered.share.client_id.len()).collect();
+    assert_eq!(lengths, [125, 125]);
+}
+
+/// In the order of time; a client that has gone is no longer measured.
+#[test]
+fn client_ids_that_come_and_go_are_forgotten() {
+    let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
+    let known = |now_ms| quotas.metered_at(now_ms).map(|(_, metered)| metered.len()).sum::<usize>();
+    for id in 0..20_000 {
+        let gone = connection("alice");
+        quotas.record_at(&produce(&gone, &format!("client-{id}"), 1), 0);
+    }
+    let stays = connection("alice");
+    quotas.record_at(&produce(&stays, "stays", 1), 0);
+    assert_eq!(known(WINDOWS.memory_ms() - 1), 20_001);
+    // There were very many: nobody waits for an hour.
+    assert_eq!(known(WINDOWS.memory_ms()), 1);
+    quotas.record_at(&produce(&connection("alice"), "few", 1), 20_000);
+    assert_eq!(known(20_000 + 60 * 60 * 1000 - 1), 2);
+    assert_eq!(known(20_000 + 60 * 60 * 1000), 1);
+}
+
+/// `tests/java/Quotas.java` has written what Kafka's own classes say.
+#[test]
+fn rates_and_throttle_times_are_those_of_kafka() {
+    let (mut rate, mut windows, mut limit) = (None, WINDOWS, 0.0);
+    let mut compared = 0;
+    for line in include_str!("tests/kafka.txt").lines() {
+        let words: Vec<&str> = line.split(' ').collect();
+        if words[0] == "quotas" {
+            break;
+        }
+        let number = |at: usize| words[at].parse::<f64>().unwrap();
+        if words[0] == "rate" || words[0] == "bucket" {
+            let sample_ms = words[2].parse().unwrap();
+            windows = Windows { samples: words[1].parse().unwrap(), sample_ms };
+            limit = number(3);
+            rate = (words[0] == "rate").then(Rate::default);
+            continue;
+        }
+        let Some(rate) = &mut rate else { continue };
+        let now_ms = words[1].parse().unwrap();
+        rate.record(number(0), windows, now_ms);
+        let measured = rate.measure(windows, now_ms);
+        let throttle_ms = measured.excess_ms(limit).unwrap_or(0);
+        assert_eq!((measured.per_second, throttle_ms), (number(2), words[3].parse().unwrap()));
+        compared += 1;
+    }
+    assert!(compared > 1000, "{compared}");
+}
+
+#[test]
+fn clients_are_measured_as_long_as_configured() {
+    let overrides = ["quota.window.num=3", "quota.window.size.seconds=5"].map(str::to_owned);
+    let sources = Sources { overrides: overrides.into(), ..Sources::default() };
+    let windows = BrokerConfig::load(&sources).unwrap().config.quotas.clients;
+    let quotas = ClientQuotas::new(Clock::new(), windows);
+    quotas.follow(&image(&[(&[("user", "")], QuotaKey::ProducerByteRate, 1000.0)]));
+    let alice = connection("alice");
+    // Two whole samples are ten seconds.
+    assert_eq!(quotas.record_at(&produce(&alice, "", 10_000), 0), Duration::ZERO);
+    assert_eq!(quotas.record_at(&produce(&alice, "", 1000), 0), Duration::from_secs(1));
+    assert_eq!(quotas.record_at(&produce(&alice, "", 10_000), 15_000), Duration::ZERO);
+}
+
+/// Kafka's own choice for all 255 sets of quotas that can match a client.
+#[test]
+fn the_quota_that_counts_is_that_of_kafka() {
+    let key = QuotaKey::ProducerByteRate;
+    let (user, client_id) = (|name| ("user", name), |name| ("client-id", name));
+    let entities = [
+        vec![client_id("")],
+        vec![client_id("c")],
+        vec![user("")],
+        vec![user(""), client_id("")],
+        vec![user(""), client_id("c")],
+        vec![user("u")],
+        vec![user("u"), client_id("")],
+        vec![user("u"), client_id("c")],
+    ];
+    let mut compared = 0;
+    for line in
+        include_str!("tests/kafka.txt").lines().filter_map(|one| one.strip_prefix("quotas "))
+    {
+        let numbers: Vec<usize> = line.split(' ').map(|word| word.parse().unwrap()).collect();
+        let is_set = |place: &usize| numbers[0] >> place & 1 == 1;
+        let set = (0..entities.len()).filter(is_set);
+        let quotas: Vec<_> =
+            set.map(|place| (&entities[place][..], key, (place + 1) as f64)).collect();
+        let quotas = image(&quotas);
+        let limits = [("u", "c"), ("u", "d"), ("v", "c"), ("v", "d")].map(|(user, client_id)| {
+            quotas.limit(key, user, client_id).map_or(0, |limit| limit.amount as usize)
+        });
+        assert_eq!(limits, numbers[1..], "{line}");
+        compared += 1;
+    }
+    assert_eq!(compared, 255);
+}
+
+/// A connection that computes and waits: only the former counts.
+#[tokio::test]
+async fn what_a_connection_waits_for_is_no_processor_time() {
+    let alice = connection("alice");
+    let limited = quotas(&image(&[(&[("user", "")], QuotaKey::RequestPercentage, 1.0)]));
+    let (worked, waited) = (Duration::from_millis(20), Duration::from_millis(200));
+    let mut spent = Duration::ZERO;
+    let serving = async {
+        while spent < worked {
+            spent += alice.extensions.get::<Account>().cpu_time.take();
+        }
+        tokio::time::sleep(waited).await;
+        spent += alice.extensions.get::<Account>().cpu_time.take();
+    };
+    cpu_time::measured(&limited, &alice, serving).await;
+    assert!(spent >= worked && spent < waited, "{spent:?}");
+    // Where nobody's is limited it is not measured.
+    let free = quotas(&ClientQuotasImage::default());
+    alice.extensions.get::<Account>().cpu_time.take();
+    cpu_time::measured(&free, &alice, async { tokio::task::yield_now().await }).await;
+    assert_eq!(alice.extensions.get::<Account>().cpu_time.take(), Duration::ZERO);
+}

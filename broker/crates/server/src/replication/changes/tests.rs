@@ -1,0 +1,98 @@
+//! Each way to lose the lead, as the metadata shows it.
+
+use controller::image::brokers::BrokerRegistration;
+use controller::image::record::{BrokerRegistrationChange, PartitionChange};
+use controller::{LogPosition, MetadataRecord, apply};
+use protocol_codec::Uuid;
+
+use super::*;
+
+const TOPIC: Uuid = Uuid::ONE;
+const DIRECTORY: Uuid = Uuid::from_bytes([7; 16]);
+
+fn broker(id: i32, epoch: i64) -> MetadataRecord {
+    let log_dirs = vec![DIRECTORY];
+    MetadataRecord::RegisterBroker(BrokerRegistration { id, epoch, log_dirs, ..Default::default() })
+}
+
+/// Broker 2 leads a partition of which it is not the preferred leader.
+fn image() -> MetadataImage {
+    let registration = PartitionRegistration {
+        replicas: vec![1, 2, 3],
+        directories: vec![DIRECTORY; 3],
+        isr: vec![1, 2, 3],
+        leader: 2,
+        ..Default::default()
+    };
+    let records = [
+        broker(1, 1),
+        broker(2, 2),
+        broker(3, 3),
+        MetadataRecord::Topic { name: "t".into(), topic_id: TOPIC },
+        MetadataRecord::Partition { topic_id: TOPIC, partition_id: 0, registration },
+    ];
+    apply(&MetadataImage::default(), LogPosition::default(), &records).unwrap()
+}
+
+fn changed(change: BrokerRegistrationChange) -> MetadataRecord {
+    MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
+        broker_id: 2,
+        broker_epoch: 2,
+        ..change
+    })
+}
+
+/// Why `leader` leads after these records, as the log says it.
+fn cause(leader: i32, mut records: Vec<MetadataRecord>) -> String {
+    let before = image();
+    records.push(MetadataRecord::PartitionChange(PartitionChange {
+        topic_id: TOPIC,
+        leader: Some(leader),
+        ..Default::default()
+    }));
+    let now = apply(&before, LogPosition::default(), &records).unwrap();
+    let partition = |image: &MetadataImage| {
+        image.topics.by_id(&TOPIC).unwrap().partition(0).unwrap().as_ref().clone()
+    };
+    let images = Images { before: &before, now: &now };
+    images.cause(&partition(&before), &partition(&now)).to_string()
+}
+
+#[test]
+fn every_change_of_leader_has_a_reason() {
+    let change = BrokerRegistrationChange::default;
+    let fenced = changed(BrokerRegistrationChange { fenced: Some(true), ..change() });
+    let stops = BrokerRegistrationChange { in_controlled_shutdown: Some(true), ..change() };
+    let no_directory = BrokerRegistrationChange { log_dirs: Some(vec![]), ..change() };
+    let replicas = |replicas: &[i32]| {
+        MetadataRecord::PartitionChange(PartitionChange {
+            topic_id: TOPIC,
+            replicas: Some(replicas.to_vec()),
+            directories: Some(vec![DIRECTORY; replicas.len()]),
+            ..Default::default()
+        })
+    };
+    let (moved, grown) = (replicas(&[3, 1]), replicas(&[1, 2, 3, 4]));
+    for (leader, records, why) in [
+        (1, vec![fenced], "broker 2 does not answer the controller"),
+        (1, vec![changed(stops)], "broker 2 shuts down"),
+        (1, vec![broker(2, 9)], "broker 2 has restarted"),
+        (1, vec![changed(no_directory)], "broker 2 has lost a log directory"),
+        (2, vec![grown], "as before, and the replicas are others"),
+        (3, vec![moved], "broker 2 has no replica any more"),
+        (1, vec![], "it is the preferred leader, before it was broker 2"),
+        (3, vec![], "it was elected, before it was broker 2"),
+        (2, vec![], "as before, in a new epoch"),
+    ] {
+        assert_eq!(cause(leader, records), why);
+    }
+}
+
+#[test]
+fn a_new_replica_that_becomes_leader_by_reassignment_is_no_unclean_election() {
+    let before = PartitionRegistration { isr: vec![1], leader: 1, ..Default::default() };
+    let mut now = PartitionRegistration { isr: vec![2], leader: 2, ..Default::default() };
+    assert!(!is_unclean_election(&before, &now));
+    now.leader_recovery_state = LEADER_RECOVERING;
+    assert!(is_unclean_election(&before, &now));
+}

@@ -1,0 +1,148 @@
+//! Tells the controller in which log directory each replica of this broker lies (KIP-858).
+//!
+//! With several directories the broker chooses, and the metadata has to remember: at the next start
+//! a partition whose directory is missing must be offline, not begun anew elsewhere. The
+//! metadata publisher only queues what it found; a task of its own submits it, one command at a
+//! time, so that the partitions of a large request or of many small ones share a raft entry.
+
+use std::time::Duration;
+
+use broker_common::broker_epoch::BrokerEpoch;
+use controller::command::{Command, Outcome, ReplicaDirectory};
+use controller::image::topics::UNASSIGNED_DIRECTORY;
+use controller::{ControllerError, ControllerHandle};
+use parking_lot::Mutex;
+use protocol_codec::Uuid;
+use storage::LogManager;
+use tokio::sync::Notify;
+
+use super::Partition;
+
+/// Replicas in one command: an entry of the metadata log stays below a megabyte.
+const REPLICAS_PER_COMMAND_MAX: usize = 5_000;
+
+/// How long to wait when the controller cannot take a command now, as on a full disk.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What the controller has to be told. At most one entry for each replica of this broker that was
+/// opened since the start.
+#[derive(Debug, Default)]
+pub struct DirectoryAssignments {
+    pending: Mutex<Vec<ReplicaDirectory>>,
+    pushed: Notify,
+}
+
+impl DirectoryAssignments {
+    /// Has the controller told soon. Does not wait.
+    pub(super) fn push(&self, replica: ReplicaDirectory) {
+        self.pending.lock().push(replica);
+        self.pushed.notify_one();
+    }
+
+    /// Reports the directory of an open replica again if the metadata names another one. A delayed request
+    /// causes that when the replica was removed from this broker and added again in the meantime.
+    pub(super) fn correct(&self, logs: &LogManager, partition: &Partition, assigned: Uuid) {
+        let Some(log) = partition.log().filter(|log| !log.dir().is_offline()) else { return };
+        // While the replica is unassigned, its first report is still pending.
+        if assigned != UNASSIGNED_DIRECTORY
+            && let Some(directory) = logs.directory_id(log.topic_partition())
+            && directory != assigned
+        {
+            let (topic_id, partition_id) = (partition.topic_id(), log.topic_partition().partition);
+            self.push(ReplicaDirectory { topic_id, partition_id, directory });
+        }
+    }
+
+    /// Submits what is pushed until the controller stops.
+    pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
+        loop {
+            let replicas = self.take();
+            if replicas.is_empty() {
+                self.pushed.notified().await;
+                continue;
+            }
+            let count = replicas.len();
+            let command = Command::AssignReplicasToDirs {
+                broker_id,
+                broker_epoch: epoch.get(),
+                replicas: replicas.clone(),
+            };
+            match controller.submit(command).await {
+                Ok(Outcome::AssignReplicasToDirs(Ok(()))) => {
+                    tracing::debug!(count, "The controller knows the directories of new replicas");
+                }
+                Ok(outcome) => tracing::error!(
+                    count,
+                    ?outcome,
+                    "The controller does not take the directories of replicas"
+                ),
+                Err(ControllerError::Stopped(_)) => return,
+                Err(error) => {
+                    tracing::warn!(count, %error, "The directories of replicas are not recorded yet");
+                    self.pending.lock().splice(..0, replicas);
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    fn take(&self) -> Vec<ReplicaDirectory> {
+        let mut pending = self.pending.lock();
+        let count = pending.len().min(REPLICAS_PER_COMMAND_MAX);
+        pending.drain(..count).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller::command::{CreateTopics, NewTopic};
+
+    use super::*;
+    use crate::run::testing::TestNode;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_delayed_assignment_is_corrected() {
+        let data = tempfile::tempdir().unwrap();
+        let node =
+            TestNode::start(&[&format!("log.dirs={0}/a,{0}/b", data.path().display())]).await;
+        let (broker, controller) = (node.broker(), node.broker().controller());
+        let assignments = vec![(0, vec![broker.node_id()])];
+        let (num_partitions, replication_factor) = (-1, -1);
+        let topic = NewTopic {
+            name: "t".into(),
+            num_partitions,
+            replication_factor,
+            assignments,
+            configs: vec![],
+        };
+        let create = CreateTopics { topics: vec![topic], ..CreateTopics::default() };
+        controller.submit(Command::CreateTopics(create)).await.unwrap();
+        let partition = broker.replicas().partition("t", 0).unwrap();
+        let actual = broker.log_manager().directory_id(partition.topic_partition()).unwrap();
+        let metadata_is_correct = async || loop {
+            let image = broker.image();
+            let registration = image.topics.by_name("t").unwrap().partition(0).unwrap();
+            if registration.directory(broker.node_id()) == Some(actual) {
+                return;
+            }
+            controller.applied(image.last_applied.index + 1).await.unwrap();
+        };
+        metadata_is_correct().await;
+
+        let mut directories = broker.log_manager().online_directory_ids().into_iter();
+        let directory = directories.find(|id| *id != actual).unwrap();
+        let replica =
+            ReplicaDirectory { topic_id: partition.topic_id(), partition_id: 0, directory };
+        let delayed = Command::AssignReplicasToDirs {
+            broker_id: broker.node_id(),
+            broker_epoch: broker.epoch(),
+            replicas: vec![replica],
+        };
+        assert_eq!(
+            controller.submit(delayed).await.unwrap(),
+            Outcome::AssignReplicasToDirs(Ok(()))
+        );
+        tokio::time::timeout(Duration::from_secs(60), metadata_is_correct()).await.unwrap();
+        node.stop().await;
+    }
+}

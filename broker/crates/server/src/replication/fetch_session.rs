@@ -1,0 +1,464 @@
+//! Incremental fetch sessions (KIP-227): the broker remembers what a consumer fetches, requests
+//! name only what changes, and answers only what has changed.
+//!
+//! A request takes the session out of the cache while it works and puts it back when it is
+//! answered, so that no lock is held meanwhile. A second request of the same session at the same
+//! time is a client's mistake and gets INVALID_FETCH_SESSION_EPOCH.
+//!
+//! A session belongs to the principal that created it. Followers have a cache of their own, so consumers can neither
+//! evict their sessions nor keep them from getting one.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_common::fair_cache::{FairCache, Limits};
+use broker_common::principal::Principal;
+use broker_common::prometheus::exposition::Exposition;
+use broker_config::FetchConfig;
+use parking_lot::{Mutex, MutexGuard};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
+
+use super::Partition;
+
+/// A session that was not used for this long makes room for a new one. Kafka's value.
+const EVICTION_MS: i64 = 120_000;
+
+/// The memory of one partition without its topic name. The index is a hash table that is at least about half full.
+const PARTITION_BYTES: usize = size_of::<Entry>() + 2 * size_of::<(Key, usize)>();
+
+/// Followers need one session per fetcher thread and about 300 bytes per replica, so no cluster reaches these limits.
+const FOLLOWER_LIMITS: Limits = Limits {
+    name: "follower_fetch_sessions",
+    entries: 100_000,
+    bytes: 1 << 30,
+    idle_ms: EVICTION_MS,
+    replaces_own: true,
+    fix: "Check which clients have the ClusterAction permission.",
+};
+
+/// The epoch of a request that wants a new session.
+pub const INITIAL_EPOCH: i32 = 0;
+
+/// The epoch of a request that wants none.
+pub const FINAL_EPOCH: i32 = -1;
+
+/// All sessions of this broker.
+#[derive(Debug)]
+pub struct FetchSessionCache {
+    consumers: Mutex<FairCache<i32, Slot>>,
+    followers: Mutex<FairCache<i32, Slot>>,
+}
+
+/// The client that sends a fetch request.
+#[derive(Clone, Copy, Debug)]
+pub struct Owner<'a> {
+    pub principal: &'a Principal,
+    /// Whether the client is a registered broker with the `ClusterAction` permission.
+    pub is_follower: bool,
+}
+
+#[derive(Debug)]
+struct Slot {
+    created_ms: i64,
+    /// The [`FetchSession::heap_bytes`] that the cache was charged.
+    bytes: usize,
+    /// `None` while a request works with it.
+    session: Option<FetchSession>,
+}
+
+/// What one consumer fetches.
+#[derive(Debug, Default)]
+pub struct FetchSession {
+    /// 0: the request has no session.
+    pub id: i32,
+    /// The epoch that the next request must have.
+    pub epoch: i32,
+    pub uses_topic_ids: bool,
+    entries: Vec<Entry>,
+    index: HashMap<Key, usize>,
+    /// The sum of the lengths of the topic names in `entries`.
+    name_bytes: usize,
+    /// Where the next fetch starts, so that every partition has its turn.
+    start: usize,
+    /// The generation of the replica manager that the partitions were looked up in.
+    pub generation: Option<u64>,
+}
+
+/// Names a partition as the client does: by topic name, or by topic id. The name is a copy: a session outlives the
+/// frame of its request.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Key {
+    pub topic: StrBytes,
+    pub topic_id: Uuid,
+    pub partition: i32,
+}
+
+/// One partition of a fetch.
+#[derive(Debug)]
+pub struct Entry {
+    pub key: Key,
+    pub wanted: Wanted,
+    /// The name of a topic that was found by its id, also after it has gone.
+    pub name: Option<Arc<str>>,
+    /// What was found for the key.
+    pub partition: Result<Arc<Partition>, ErrorCode>,
+    pub known: Known,
+    /// Whether a fetch of this session has found the partition in the cluster.
+    pub has_existed: bool,
+}
+
+/// What the client wants of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wanted {
+    pub fetch_offset: i64,
+    pub max_bytes: i32,
+    pub current_leader_epoch: i32,
+    pub last_fetched_epoch: i32,
+    pub log_start_offset: i64,
+}
+
+/// What the client was told of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Known {
+    /// -1: it must be told again.
+    pub high_watermark: i64,
+    pub log_start_offset: i64,
+}
+
+impl Known {
+    /// Nothing was told.
+    pub const NOTHING: Known = Known { high_watermark: -1, log_start_offset: -1 };
+}
+
+impl FetchSession {
+    pub fn new(uses_topic_ids: bool) -> Self {
+        Self { uses_topic_ids, ..Self::default() }
+    }
+
+    /// Adds or changes a partition.
+    pub fn set(&mut self, key: Key, wanted: Wanted) {
+        if let Some(entry) = self.index.get(&key).and_then(|index| self.entries.get_mut(*index)) {
+            entry.wanted = wanted;
+            return;
+        }
+        self.index.insert(key.clone(), self.entries.len());
+        self.push(key, wanted);
+        self.generation = None;
+    }
+
+    /// As [`FetchSession::set`] for a request that names each partition once and whose session is
+    /// not kept: nothing is looked up.
+    pub fn push(&mut self, key: Key, wanted: Wanted) {
+        let partition = Err(ErrorCode::UnknownTopicOrPartition);
+        let known = Known::NOTHING;
+        self.name_bytes += key.topic.len();
+        self.entries.push(Entry { key, wanted, name: None, partition, known, has_existed: false });
+    }
+
+    /// Forgets a partition.
+    pub fn remove(&mut self, key: &Key) {
+        let Some(index) = self.index.remove(key) else { return };
+        self.name_bytes -= self.entries.swap_remove(index).key.topic.len();
+        if let Some(moved) = self.entries.get(index) {
+            self.index.insert(moved.key.clone(), index);
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// All partitions, whose turn it is first.
+    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+        let (head, tail) = self.entries.split_at(self.start.min(self.entries.len()));
+        tail.iter().chain(head)
+    }
+
+    /// As [`FetchSession::entries`], to be changed.
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+        let start = self.start.min(self.entries.len());
+        let (head, tail) = self.entries.split_at_mut(start);
+        tail.iter_mut().chain(head)
+    }
+
+    /// The partition `served` places after the first one had data: the next fetch starts behind.
+    pub fn rotate(&mut self, served: usize) {
+        if !self.entries.is_empty() {
+            self.start = (self.start + served + 1) % self.entries.len();
+        }
+    }
+
+    /// Returns an estimate of the session's memory. It includes unused capacity, which removing partitions leaves behind.
+    fn heap_bytes(&self) -> usize {
+        self.entries.capacity() * PARTITION_BYTES + self.name_bytes
+    }
+
+    /// Makes the partitions findable.
+    fn index(&mut self) {
+        self.index.clear();
+        for (place, entry) in self.entries.iter().enumerate() {
+            self.index.insert(entry.key.clone(), place);
+        }
+    }
+}
+
+impl FetchSessionCache {
+    /// Creates empty caches. The configured limits apply only to the sessions of consumers.
+    pub fn new(config: &FetchConfig) -> Self {
+        let consumers = FairCache::new(Limits {
+            name: "fetch_sessions",
+            entries: config.max_incremental_fetch_session_cache_slots,
+            bytes: config.session_cache_max_bytes,
+            idle_ms: EVICTION_MS,
+            replaces_own: false,
+            fix: "Consumers without a session send full fetch requests. Raise \
+                  max.incremental.fetch.session.cache.slots or barnabas.session.cache.max.bytes.",
+        });
+        let followers = FairCache::new(FOLLOWER_LIMITS);
+        Self { consumers: Mutex::new(consumers), followers: Mutex::new(followers) }
+    }
+
+    fn lock(&self, owner: Owner<'_>) -> MutexGuard<'_, FairCache<i32, Slot>> {
+        if owner.is_follower { self.followers.lock() } else { self.consumers.lock() }
+    }
+
+    /// Writes the metrics of both caches.
+    pub fn collect(&self, out: &mut Exposition) {
+        self.consumers.lock().collect(out);
+        self.followers.lock().collect(out);
+    }
+
+    /// Ends a session, unless it belongs to another principal.
+    pub fn remove(&self, owner: Owner<'_>, id: i32) {
+        self.lock(owner).remove(owner.principal, &id);
+    }
+
+    /// Takes a session out for a request with this epoch. [`FetchSessionCache::put_back`] follows.
+    ///
+    /// # Errors
+    /// `FETCH_SESSION_ID_NOT_FOUND` if the session is missing or belongs to another principal.
+    /// `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR` if the request does not continue the session.
+    pub fn take(
+        &self,
+        owner: Owner<'_>,
+        (id, epoch): (i32, i32),
+        by_topic_ids: bool,
+        now_ms: i64,
+    ) -> Result<FetchSession, ErrorCode> {
+        let mut sessions = self.lock(owner);
+        let slot = sessions.get_mut(owner.principal, &id, now_ms);
+        let slot = slot.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = slot.session.as_ref().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
+        if session.epoch != epoch {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        if session.uses_topic_ids != by_topic_ids {
+            return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        slot.session.take().ok_or(ErrorCode::InvalidFetchSessionEpoch)
+    }
+
+    /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
+    pub fn put_back(&self, owner: Owner<'_>, session: FetchSession, now_ms: i64) {
+        let (id, bytes) = (session.id, session.heap_bytes());
+        let mut sessions = self.lock(owner);
+        // It is gone if it was evicted or ended meanwhile.
+        let Some(slot) = sessions.get_mut(owner.principal, &id, now_ms) else { return };
+        slot.session = Some(session);
+        if std::mem::replace(&mut slot.bytes, bytes) != bytes
+            && !sessions.resize(owner.principal, &id, bytes, now_ms).is_granted
+        {
+            sessions.remove(owner.principal, &id);
+        }
+    }
+
+    /// Stores `session` under a new ID and returns the ID. Returns 0 if there is no room; the client then continues
+    /// without a session.
+    pub fn create(&self, owner: Owner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
+        session.entries.shrink_to_fit();
+        let bytes = session.heap_bytes();
+        let mut sessions = self.lock(owner);
+        if owner.is_follower {
+            // This cache is never full, so nothing else removes the sessions of followers that have restarted.
+            sessions.remove_idle(now_ms);
+        }
+        let id = loop {
+            let id = (random_u32() >> 1).cast_signed();
+            if id != 0 && sessions.owner(&id).is_none() {
+                break id;
+            }
+        };
+        let reserve = |sessions: &mut FairCache<i32, Slot>| {
+            let slot = Slot { created_ms: now_ms, bytes, session: None };
+            sessions.insert(owner.principal, (id, slot), bytes, now_ms).is_granted
+        };
+        let is_reserved = reserve(&mut sessions)
+            || evict_smaller(&mut sessions, owner.principal, bytes, now_ms)
+                && reserve(&mut sessions);
+        drop(sessions);
+        if !is_reserved {
+            return 0;
+        }
+        session.id = id;
+        session.epoch = INITIAL_EPOCH + 1;
+        session.index();
+        self.put_back(owner, session, now_ms);
+        id
+    }
+}
+
+/// The epoch after `epoch`: it never becomes 0 or negative.
+pub fn next_epoch(epoch: i32) -> i32 {
+    if epoch == i32::MAX { 1 } else { epoch + 1 }
+}
+
+/// Evicts the principal's smallest session that is smaller than `bytes` and not new, and returns whether there was one.
+/// A larger session saves more work (KIP-227).
+fn evict_smaller(
+    sessions: &mut FairCache<i32, Slot>,
+    principal: &Principal,
+    bytes: usize,
+    now_ms: i64,
+) -> bool {
+    let candidates = sessions.iter().filter(|(_, owner, slot)| {
+        slot.bytes < bytes && now_ms - slot.created_ms > EVICTION_MS && *owner == principal
+    });
+    let smallest = candidates.min_by_key(|(_, _, slot)| slot.bytes).map(|(id, _, _)| *id);
+    smallest.is_some_and(|id| sessions.remove(principal, &id).is_some())
+}
+
+/// A number that clients cannot guess.
+fn random_u32() -> u32 {
+    let random = storage::random_id::random_uuid().unwrap_or(Uuid::ONE);
+    random.as_bytes().first_chunk().map_or(1, |bytes| u32::from_be_bytes(*bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::LazyLock;
+
+    use super::*;
+
+    static ALICE: LazyLock<Principal> = LazyLock::new(|| Principal::user("alice"));
+
+    fn consumer() -> Owner<'static> {
+        Owner { principal: &ALICE, is_follower: false }
+    }
+
+    fn cache(slots: usize) -> FetchSessionCache {
+        FetchSessionCache::new(&FetchConfig {
+            fetch_max_bytes: 0,
+            max_incremental_fetch_session_cache_slots: slots,
+            session_cache_max_bytes: 1_000 * PARTITION_BYTES,
+        })
+    }
+
+    fn session(partitions: i32) -> FetchSession {
+        let mut session = FetchSession::default();
+        for partition in 0..partitions {
+            session.set(key(partition), wanted(i64::from(partition)));
+        }
+        session
+    }
+
+    fn key(partition: i32) -> Key {
+        Key { topic: StrBytes::from("t"), topic_id: Uuid::ZERO, partition }
+    }
+
+    fn wanted(fetch_offset: i64) -> Wanted {
+        Wanted {
+            fetch_offset,
+            max_bytes: 1,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
+        }
+    }
+
+    #[test]
+    fn partitions_are_added_changed_and_forgotten() {
+        let mut session = session(4);
+        session.set(key(1), wanted(77));
+        session.remove(&key(0));
+        session.remove(&key(9));
+        session.rotate(0);
+        let mut found: Vec<_> =
+            session.entries().map(|e| (e.key.partition, e.wanted.fetch_offset)).collect();
+        assert_eq!(found.len(), 3);
+        assert_eq!(found[0].0, 1, "the one behind the served one comes first");
+        found.sort_unstable();
+        assert_eq!(found, [(1, 77), (2, 2), (3, 3)]);
+    }
+
+    #[test]
+    fn epochs_and_ids_are_checked() {
+        let cache = cache(10);
+        let id = cache.create(consumer(), session(2), 0);
+        assert_ne!(id, 0);
+        let error = |id, epoch, ids| cache.take(consumer(), (id, epoch), ids, 0).err();
+        assert_eq!(error(id ^ 1, 1, false), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(error(id, 2, false), Some(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(error(id, 1, true), Some(ErrorCode::FetchSessionTopicIdError));
+        let mut taken = cache.take(consumer(), (id, 1), false, 0).unwrap();
+        assert_eq!(error(id, 1, false), Some(ErrorCode::InvalidFetchSessionEpoch));
+        taken.epoch = next_epoch(taken.epoch);
+        cache.put_back(consumer(), taken, 5);
+        assert_eq!(cache.take(consumer(), (id, 2), false, 0).unwrap().len(), 2);
+        assert_eq!(next_epoch(i32::MAX), 1);
+    }
+
+    #[test]
+    fn sessions_do_not_grow_without_end() {
+        let cache = cache(10);
+        let id = cache.create(consumer(), session(1), 0);
+        let other = cache.create(consumer(), session(3), 0);
+        let mut grown = cache.take(consumer(), (id, 1), false, 0).unwrap();
+        for partition in 0..1_000 {
+            grown.push(Key { topic: StrBytes::default(), ..key(partition) }, wanted(0));
+        }
+        cache.put_back(consumer(), grown, 0);
+        assert_eq!(
+            cache.take(consumer(), (id, 1), false, 0).err(),
+            Some(ErrorCode::FetchSessionIdNotFound)
+        );
+        assert!(cache.take(consumer(), (other, 1), false, 0).is_ok());
+        assert_eq!(cache.create(consumer(), session(1_000), 0), 0);
+    }
+
+    #[test]
+    fn full_caches_evict_idle_and_small_sessions_only() {
+        let cache = cache(2);
+        let small = cache.create(consumer(), session(1), 0);
+        let large = cache.create(consumer(), session(5), 10_000);
+        assert_eq!(cache.create(consumer(), session(3), 20_000), 0, "nobody is old enough");
+        let third = cache.create(consumer(), session(7), 120_001);
+        assert_ne!(third, 0, "the small one has been idle for long");
+        assert!(cache.take(consumer(), (small, 1), false, 0).is_err());
+
+        let used = cache.take(consumer(), (large, 1), false, 0).unwrap();
+        cache.put_back(consumer(), used, 130_500);
+        let used = cache.take(consumer(), (third, 1), false, 0).unwrap();
+        cache.put_back(consumer(), used, 240_500);
+        // Both are in use and old, but neither is smaller than five.
+        assert_eq!(cache.create(consumer(), session(5), 250_000), 0);
+        assert_ne!(cache.create(consumer(), session(6), 250_000), 0);
+        assert!(cache.take(consumer(), (large, 1), false, 0).is_err());
+    }
+
+    #[test]
+    fn followers_get_a_session_when_the_cache_is_full() {
+        let (cache, follower) = (cache(1), Owner { is_follower: true, ..consumer() });
+        assert_ne!(cache.create(consumer(), session(1), 0), 0);
+        assert_eq!(cache.create(consumer(), session(1), 0), 0);
+        let abandoned = cache.create(follower, session(2_000), 0);
+        assert_ne!(abandoned, 0);
+        assert!(cache.take(consumer(), (abandoned, 1), false, 0).is_err());
+        let id = cache.create(follower, session(2_000), EVICTION_MS + 1);
+        assert!(cache.take(follower, (id, 1), false, EVICTION_MS + 1).is_ok());
+        assert_eq!(cache.followers.lock().len(), 1);
+    }
+}

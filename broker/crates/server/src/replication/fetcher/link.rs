@@ -1,0 +1,422 @@
+//! One fetcher: a connection to a leader, and the partitions that are fetched over it.
+//!
+//! A fetch names only what has changed since the last one; the leader answers as soon as one of the
+//! partitions has more.
+
+use std::collections::{HashMap, HashSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::{Client, ClientConfig, Security};
+use broker_common::address::Address;
+use broker_common::blocking;
+use broker_common::watchdog;
+use broker_common::watchdog::Task;
+use broker_config::{BrokerConfig, ReplicationConfig};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::fetch::{PartitionData, Request, Response};
+use protocol_codec::wire::Records;
+use storage::{Truncation, attempt};
+use tokio::time::{Instant, timeout};
+
+use super::follow::{Followup, REST, position};
+use super::session::Session;
+use super::{Inbox, Key, RETRY, Source, key};
+use crate::node::NodeContext;
+use crate::replication::Partition;
+use crate::replication::ReplicaManager;
+
+/// The version in which brokers of one release fetch from each other.
+const FETCH_VERSION: i16 = 17;
+
+/// An answer with more than this is appended where blocking is allowed.
+const APPEND_INLINE_MAX: usize = 256 << 10;
+
+/// How often a late answer has this broker look whether the leader's process is another one by now.
+const LATE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Fetches from one leader, in one lane.
+#[derive(Debug)]
+pub(super) struct Link {
+    node: Arc<NodeContext>,
+    replicas: Arc<ReplicaManager>,
+    source: Source,
+    inbox: Arc<Inbox>,
+    session: Session,
+    followed: HashMap<Key, Followed>,
+    client: Option<Client>,
+    /// In a row.
+    failures: u32,
+}
+
+#[derive(Debug)]
+struct Followed {
+    partition: Arc<Partition>,
+    /// The leader epoch that the fetch names: an answer says nothing of the log of a later one.
+    asked_in: i32,
+    /// The log start that the leader knows of: DeleteRecords waits for it there.
+    told_log_start: i64,
+    /// Not before; the leader could not serve it, or this broker not write it.
+    paused_until: Option<Instant>,
+}
+
+/// Logs that are cut together when a whole answer has been looked at.
+#[derive(Debug, Default)]
+struct Cuts {
+    keys: HashMap<storage::TopicPartition, Key>,
+    truncations: Vec<Truncation>,
+}
+
+impl Link {
+    /// Begins with every partition that belongs to this source now.
+    pub(super) fn new(
+        node: Arc<NodeContext>,
+        replicas: Arc<ReplicaManager>,
+        source: Source,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        let (session, followed) = (Session::default(), HashMap::new());
+        let mut link =
+            Self { node, replicas, source, inbox, session, followed, client: None, failures: 0 };
+        let topics = link.replicas.topics().clone();
+        for partition in topics.partitions().filter(|one| one.log().is_some()) {
+            link.look_at(key(partition), partition.clone());
+        }
+        link
+    }
+
+    pub(super) async fn run(mut self) {
+        while !self.node.net.is_draining() {
+            self.take_inbox();
+            if self.followed.is_empty() {
+                // Nothing to keep a connection for.
+                self.client = None;
+                self.inbox.arrived.notified().await;
+                continue;
+            }
+            let (Some(client), Some(request)) = (self.client(), self.request()) else {
+                self.rest().await;
+                continue;
+            };
+            let answer = self.ask(&client, &request).await;
+            let doubts = self.replicas.fetchers().doubts();
+            match answer {
+                Some(_) => doubts.dispel(self.source.leader),
+                None => doubts.raise(self.source.leader, &self.node.image()),
+            }
+            match answer {
+                Some(response) if response.error_code == 0 => {
+                    self.failures = 0;
+                    self.take(response);
+                }
+                Some(response) => {
+                    let code = ErrorCode::from_code(response.error_code);
+                    tracing::debug!(source = ?self.source, ?code, "The fetch session begins anew");
+                    self.session.begin_anew(self.followed.keys().copied());
+                }
+                None => {
+                    // The leader may have forgotten everything, and may lead nothing any more.
+                    self.client = None;
+                    let (fetchers, source) = (self.replicas.fetchers(), self.source);
+                    self.followed.retain(|_, one| fetchers.source_of(&one.partition) == source);
+                    self.session.begin_anew(self.followed.keys().copied());
+                    self.rest().await;
+                }
+            }
+        }
+    }
+
+    fn take_inbox(&mut self) {
+        let arrived = std::mem::take(&mut *self.inbox.partitions.lock());
+        for (key, partition) in arrived {
+            self.look_at(key, partition);
+        }
+    }
+
+    /// Fetches the partition from now on if it belongs here, else no more.
+    fn look_at(&mut self, key: Key, partition: Arc<Partition>) {
+        let replicas = &self.replicas;
+        if replicas.fetchers().source_of(&partition) == self.source && replicas.has(&partition) {
+            let new = Followed { partition, asked_in: -1, told_log_start: -1, paused_until: None };
+            self.followed.insert(key, new);
+            self.session.touch(key);
+        } else if self.followed.remove(&key).is_some() {
+            self.session.touch(key);
+        }
+    }
+
+    /// Waits longer after each failure, but no longer than until there is something new.
+    async fn rest(&mut self) {
+        let max = self.node.config().replication.replica_fetch_backoff_ms;
+        let pause = backoff(self.failures, Duration::from_millis(max));
+        self.failures = self.failures.saturating_add(1);
+        let _ = timeout(pause, self.inbox.arrived.notified()).await;
+    }
+
+    /// The connection, to where the leader is registered now.
+    fn client(&mut self) -> Option<Client> {
+        let listener = self.node.config().listeners.inter_broker.clone();
+        let image = self.node.image();
+        let endpoint = image.brokers.get(self.source.leader)?.endpoint(&listener)?;
+        let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+        if self.client.as_ref().is_none_or(|client| *client.address() != address) {
+            let config = client_config(&self.node.config(), self.node.to_brokers.clone());
+            self.client = Some(Client::connect(address, config));
+            self.session.begin_anew(self.followed.keys().copied());
+        }
+        self.client.clone()
+    }
+
+    /// The leader's answer. None if there is none: the connection failed, nothing came in time, or the
+    /// process that was asked is no more.
+    async fn ask(&self, client: &Client, request: &Request) -> Option<Response> {
+        let leader = self.source.leader;
+        let leaders_epoch = || self.node.image().brokers.get(leader).map(|broker| broker.epoch);
+        let asked = leaders_epoch();
+        let mut call = pin!(client.call(FETCH_VERSION, request));
+        loop {
+            match timeout(LATE_INTERVAL, &mut call).await {
+                Ok(Ok(response)) => {
+                    self.node.connectivity.broker_responded(leader);
+                    return Some(response);
+                }
+                Ok(Err(error)) => {
+                    tracing::debug!(leader, %error, "Fetch failed");
+                    return None;
+                }
+                Err(_) if leaders_epoch() != asked => {
+                    tracing::debug!(leader, "The process that was asked is no more");
+                    return None;
+                }
+                // A new connection notices the end of the fault sooner than TCP's retransmissions do.
+                Err(_) if self.node.connectivity.is_unreachable(leader) => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn request(&mut self) -> Option<Request> {
+        let config = self.node.config().replication.clone();
+        let pause = self.end_pauses(Instant::now());
+        let followed = &self.followed;
+        let mut request = self.session.next_request(|key| {
+            let followed = followed.get(key).filter(|one| one.paused_until.is_none())?;
+            position(&followed.partition)
+        })?;
+        for topic in &request.topics {
+            for named in &topic.partitions {
+                if let Some(followed) = self.followed.get_mut(&(topic.topic_id, named.partition)) {
+                    followed.asked_in = named.current_leader_epoch;
+                    followed.told_log_start = named.log_start_offset;
+                }
+            }
+        }
+        limit(&mut request, &config);
+        if let Some(pause) = pause {
+            let ms = i32::try_from(pause.as_millis()).unwrap_or(i32::MAX);
+            request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
+        }
+        request.replica_state.replica_id = self.node.node_id;
+        request.replica_state.replica_epoch = self.node.epoch.get();
+        Some(request)
+    }
+
+    /// Has partitions fetched again whose pause is over. Returns how long the next pause lasts.
+    fn end_pauses(&mut self, now: Instant) -> Option<Duration> {
+        let mut next: Option<Duration> = None;
+        for (key, followed) in &mut self.followed {
+            // Whoever fetches is waited for. What could not be written had better not be asked for.
+            if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
+                followed.paused_until = Some(now + REST);
+                self.session.touch(*key);
+            }
+            let Some(until) = followed.paused_until else { continue };
+            let mut left = until.saturating_duration_since(now);
+            if left.is_zero() {
+                left = self.source.lane.pause(&self.node, &self.replicas, &followed.partition);
+                followed.paused_until = Some(now + left);
+            }
+            if left.is_zero() {
+                followed.paused_until = None;
+                self.session.touch(*key);
+            } else {
+                next = Some(next.map_or(left, |next| next.min(left)));
+            }
+        }
+        next
+    }
+
+    fn take(&mut self, response: Response) {
+        self.session.answered(response.session_id);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes: usize = partitions.map(|one| one.records.as_ref().map_or(0, Records::len)).sum();
+        blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
+            let mut cuts = Cuts::default();
+            for topic in response.responses {
+                for data in topic.partitions {
+                    if watchdog::is_abandoned() {
+                        // A new fetcher has taken over, so the rest of this response is stale.
+                        return;
+                    }
+                    let key = (topic.topic_id, data.partition_index);
+                    let what = format_args!("following partition {} of {}", key.1, key.0);
+                    if attempt(what, || self.take_partition(key, &data, &mut cuts)).is_none() {
+                        self.pause(key, REST);
+                    }
+                }
+            }
+            self.truncate(cuts);
+        });
+    }
+
+    fn take_partition(&mut self, key: Key, data: &PartitionData, cuts: &mut Cuts) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let (replicas, partition) = (&self.replicas, &followed.partition);
+        let leadership = partition.leadership();
+        let may_be_gone = data.error_code != 0;
+        if replicas.fetchers().source_of(partition) != self.source
+            || may_be_gone && !replicas.has(partition)
+        {
+            self.followed.remove(&key);
+            self.session.touch(key);
+            return;
+        }
+        if partition.is_hung() {
+            return self.pause(key, REST);
+        }
+        if leadership.epoch != followed.asked_in {
+            // Another may have led in between, and this log have another end than was said.
+            self.session.touch(key);
+            return;
+        }
+        match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
+            Followup::UpToDate => {
+                let log_start = partition.log().map(|log| log.log_start_offset());
+                if log_start != Some(followed.told_log_start) {
+                    self.session.touch(key);
+                }
+            }
+            Followup::GoOn => {
+                let bytes = data.records.as_ref().map_or(0, Records::len);
+                self.source.lane.record(&self.node, &self.replicas, partition, bytes);
+                match self.source.lane.pause(&self.node, &self.replicas, partition) {
+                    Duration::ZERO => self.session.touch(key),
+                    time => self.pause(key, time),
+                }
+            }
+            Followup::Pause(time) => self.pause(key, time),
+            Followup::Truncate { to } => {
+                cuts.add(key, partition, to, leadership.epoch);
+                self.session.touch(key);
+            }
+        }
+    }
+
+    /// Cuts what has diverged, of all partitions at once: after a change of leader there may be
+    /// thousands.
+    fn truncate(&mut self, Cuts { keys, mut truncations }: Cuts) {
+        while let Some(dir) = truncations.first().map(|first| first.log.dir().clone()) {
+            let is_here = |one: &mut Truncation| Arc::ptr_eq(one.log.dir(), &dir);
+            let here: Vec<_> = truncations.extract_if(.., is_here).collect();
+            let mut failed: HashSet<_> =
+                here.iter().map(|one| one.log.topic_partition().clone()).collect();
+            let (logs, task) = (self.replicas.logs().clone(), Task::current());
+            // The directory's jobs run in order, so a truncation of this fetcher's successor cannot overtake this one.
+            let done = dir.io().run_unless_hung(move || {
+                let is_stale = task.is_some_and(|task| task.is_abandoned());
+                if is_stale { Vec::new() } else { logs.truncate_many(here) }
+            });
+            for (log, result) in done.into_iter().flatten() {
+                match result {
+                    Ok(_) => {
+                        failed.remove(log.topic_partition());
+                    }
+                    Err(error) => {
+                        tracing::error!(partition = %log.topic_partition(), "Cannot be cut: {error}");
+                    }
+                }
+            }
+            failed.iter().filter_map(|one| keys.get(one)).for_each(|key| self.pause(*key, REST));
+        }
+    }
+
+    fn pause(&mut self, key: Key, time: Duration) {
+        if let Some(followed) = self.followed.get_mut(&key) {
+            followed.paused_until = Some(Instant::now() + time);
+            self.session.touch(key);
+        }
+    }
+}
+
+impl Cuts {
+    fn add(&mut self, key: Key, partition: &Partition, offset: i64, leader_epoch: i32) {
+        let Some(log) = partition.log().cloned() else { return };
+        self.keys.insert(log.topic_partition().clone(), key);
+        self.truncations.push(Truncation { log, offset, leader_epoch });
+    }
+}
+
+fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
+    let (config, node_id) = (&broker.replication, broker.node_id);
+    let wait_ms = u64::try_from(config.replica_fetch_wait_max_ms).unwrap_or(0);
+    let request_timeout_ms = wait_ms.saturating_add(config.replica_socket_timeout_ms);
+    ClientConfig {
+        client_id: format!("broker-{node_id}-fetcher").into(),
+        request_timeout: Duration::from_millis(request_timeout_ms),
+        receive_buffer_bytes: broker.peers.replica_receive_buffer_bytes,
+        ..ClientConfig::for_peer(&broker.peers, security)
+    }
+}
+
+fn limit(request: &mut Request, config: &ReplicationConfig) {
+    request.max_wait_ms = config.replica_fetch_wait_max_ms;
+    request.min_bytes = config.replica_fetch_min_bytes;
+    request.max_bytes = config.replica_fetch_response_max_bytes;
+    for partition in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.partition_max_bytes = config.replica_fetch_max_bytes;
+    }
+}
+
+/// Twice as long after each failure, up to `replica.fetch.backoff.ms`: most are over in a moment.
+fn backoff(failures: u32, max: Duration) -> Duration {
+    RETRY.saturating_mul(2_u32.saturating_pow(failures)).min(max)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol_codec::messages::fetch::FetchTopic;
+
+    use super::*;
+    use broker_config::Sources;
+
+    #[test]
+    fn leaders_are_asked_as_configured() {
+        let overrides = [
+            "replica.fetch.wait.max.ms=11",
+            "replica.fetch.min.bytes=12",
+            "replica.fetch.response.max.bytes=13",
+            "replica.fetch.max.bytes=14",
+            "replica.socket.timeout.ms=15",
+            "replica.socket.receive.buffer.bytes=16",
+        ];
+        let overrides = overrides.map(str::to_owned).to_vec();
+        let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+        let client = client_config(&loaded.config, Security::default());
+        let config = loaded.config.replication;
+        let topic = FetchTopic { partitions: vec![Default::default()], ..Default::default() };
+        let mut request = Request { topics: vec![topic], ..Request::default() };
+        limit(&mut request, &config);
+        assert_eq!((request.max_wait_ms, request.min_bytes, request.max_bytes), (11, 12, 13));
+        assert_eq!(request.topics[0].partitions[0].partition_max_bytes, 14);
+        assert_eq!(client.request_timeout, Duration::from_millis(11 + 15));
+        assert_eq!(client.receive_buffer_bytes, Some(16));
+    }
+
+    #[test]
+    fn a_leader_that_fails_again_and_again_is_asked_less_often_up_to_the_configured_pause() {
+        let max = Duration::from_millis(300);
+        let pauses = [0, 1, 2, 3, 40].map(|failures| backoff(failures, max).as_millis());
+        assert_eq!(pauses, [50, 100, 200, 300, 300]);
+    }
+}

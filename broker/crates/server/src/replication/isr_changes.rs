@@ -1,0 +1,133 @@
+//! Asks the controller for ISR changes, as the leaders of this broker propose them.
+//!
+//! A proposal is only queued where it arises, in a request or on the metadata's thread; a task of its
+//! own submits what has come together, one command at a time. The new ISR comes with the metadata.
+
+use std::sync::Arc;
+
+use broker_common::broker_epoch::BrokerEpoch;
+use controller::command::{Command, InSyncReplica, IsrChange, Outcome};
+use controller::{ControllerError, ControllerHandle, MetadataImage};
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+use storage::attempt;
+use tokio::sync::Notify;
+
+use super::Partition;
+use super::leader::{Answer, Proposal};
+
+/// Partitions in one command: an entry of the metadata log stays below a megabyte.
+const CHANGES_PER_COMMAND_MAX: usize = 2_000;
+
+/// What leaders propose. At most one entry for each partition that this broker leads.
+#[derive(Debug, Default)]
+pub struct IsrChanges {
+    pending: Mutex<Vec<Proposed>>,
+    pushed: Notify,
+}
+
+#[derive(Debug)]
+struct Proposed {
+    partition: Arc<Partition>,
+    proposal: Proposal,
+}
+
+impl IsrChanges {
+    /// Has the controller asked soon. Does not wait.
+    pub(super) fn push(&self, partition: Arc<Partition>, proposal: Proposal) {
+        self.pending.lock().push(Proposed { partition, proposal });
+        self.pushed.notify_one();
+    }
+
+    /// Submits what is proposed until the controller stops.
+    pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
+        loop {
+            let proposed = self.take();
+            if proposed.is_empty() {
+                self.pushed.notified().await;
+                continue;
+            }
+            let broker_epoch = epoch.get();
+            let image = controller.image();
+            let partitions = proposed.iter().map(|one| one.change(&image)).collect();
+            let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
+            let outcome = controller.submit(command).await;
+            let stopped = matches!(outcome, Err(ControllerError::Stopped(_)));
+            let answers = answers(outcome);
+            for (number, one) in proposed.into_iter().enumerate() {
+                let answer = answers.as_ref().and_then(|answers| answers.get(number));
+                let answer = answer.copied().unwrap_or(Answer::Lost);
+                let what = format_args!("an ISR change of {}", one.partition.topic_partition());
+                attempt(what, || one.partition.isr_answered(one.proposal.partition_epoch, answer));
+            }
+            if stopped {
+                return;
+            }
+        }
+    }
+
+    /// Drops the queued proposals, which would keep their partitions alive after a simulated crash.
+    #[cfg(test)]
+    pub(crate) fn abandon(&self) {
+        self.pending.lock().clear();
+    }
+
+    /// Returns whether a proposal is queued.
+    #[cfg(test)]
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.lock().is_empty()
+    }
+
+    fn take(&self) -> Vec<Proposed> {
+        let mut pending = self.pending.lock();
+        let count = pending.len().min(CHANGES_PER_COMMAND_MAX);
+        pending.drain(..count).collect()
+    }
+}
+
+impl Proposed {
+    fn change(&self, image: &MetadataImage) -> IsrChange {
+        let known = |id| image.brokers.get(id).map_or(-1, |broker| broker.epoch);
+        let isr = self.proposal.isr.iter().map(|member| {
+            // Who stays in sync without having fetched from this leader is vouched for by the metadata.
+            let is_known = member.broker_epoch >= 0;
+            let broker_epoch = if is_known { member.broker_epoch } else { known(member.broker_id) };
+            InSyncReplica { broker_id: member.broker_id, broker_epoch }
+        });
+        IsrChange {
+            topic_id: self.partition.topic_id(),
+            partition_id: self.partition.topic_partition().partition,
+            leader_epoch: self.proposal.leader_epoch,
+            partition_epoch: self.proposal.partition_epoch,
+            isr: isr.collect(),
+            flushed: self.proposal.flushed,
+        }
+    }
+}
+
+/// One answer for each change, in their order; `None` if nobody knows.
+fn answers(outcome: Result<Outcome, ControllerError>) -> Option<Vec<Answer>> {
+    match outcome {
+        Ok(Outcome::AlterPartition(Ok(results))) => {
+            let answer = |result: Result<(), _>| result.map_or_else(refused, |()| Answer::Taken);
+            Some(results.into_iter().map(|one| answer(one.result)).collect())
+        }
+        Ok(outcome) => {
+            tracing::warn!(?outcome, "The controller takes no ISR changes of this broker now");
+            None
+        }
+        Err(error) => {
+            tracing::warn!(%error, "ISR changes do not reach the controller");
+            None
+        }
+    }
+}
+
+fn refused(error: controller::ApiError) -> Answer {
+    match error.code {
+        ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest => Answer::Refused,
+        ErrorCode::NotController => Answer::Lost,
+        // The controller knows a newer state, NEW_LEADER_ELECTED made by this very change.
+        _ => Answer::Outdated,
+    }
+}

@@ -1,0 +1,90 @@
+//! A race between threads in `look_at_followers`, which the single-threaded cluster simulation cannot produce.
+
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use protocol_codec::Uuid;
+use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use storage::fs::MemFs;
+use storage::{
+    DataDirsConfig, LockedDirs, LogConfig, LogManager, LogManagerConfig, MetadataHome, Placement,
+    RequiredAcks, TopicPartition, Verification,
+};
+
+use super::*;
+use crate::replication::partition::Shared;
+
+const LEADER_EPOCH: i32 = 0;
+
+fn open_logs() -> LogManager {
+    let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
+    let config = DataDirsConfig { log_dirs, metadata_dir: None, node_id: 0, cluster_id: None };
+    let locked = LockedDirs::lock(&config, MetadataHome::Elsewhere, &fs).unwrap();
+    let dirs = locked.format(None, &fs).unwrap();
+    let settings = LogManagerConfig { sync_threads_per_data_dir: 0, ..LogManagerConfig::default() };
+    LogManager::open(settings, dirs, Arc::new(fs), 0, &|_| {}).unwrap().0
+}
+
+/// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
+fn lead(logs: &LogManager) -> Arc<Partition> {
+    let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
+    let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
+    let shared = Shared {
+        node_id: 0,
+        epoch: BrokerEpoch::default(),
+        clock: Clock::new(),
+        lag_time_max_ms: 30_000,
+        isr_changes: Default::default(),
+        isr_counters: Default::default(),
+    };
+    shared.epoch.set(1);
+    let registration = PartitionRegistration {
+        replicas: vec![0, 1, 2],
+        isr: vec![0, 1],
+        leader: 0,
+        leader_epoch: LEADER_EPOCH,
+        ..PartitionRegistration::default()
+    };
+    Partition::new(name, topic_id, Arc::new(shared), Some(log), &registration, Arc::default())
+}
+
+fn append_one_record(log: &Arc<Log>) {
+    let mut builder = BatchBuilder::new();
+    builder.append(0, None, Some(b"value"), &[]).unwrap();
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_verified(&batch, Verification::Missing, LEADER_EPOCH, RequiredAcks::All, 0).unwrap();
+}
+
+/// An append or an fsync on another thread can advance the high watermark while `look_at_followers` runs. The
+/// follower then lacks a committed record, and the controller could elect it if it joined the ISR.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
+    for (high_watermark, is_proposed) in [(1, true), (2, false)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        let log = partition.log().unwrap();
+        append_one_record(log);
+        for broker_id in [1, 2] {
+            let fetch = FollowerFetch {
+                broker_id,
+                broker_epoch: 1,
+                offset: 1,
+                log_start: 0,
+                may_join: true,
+            };
+            let now_ms = partition.shared.clock.monotonic_ms();
+            partition.followers.lock().as_mut().unwrap().fetched(fetch, 1, now_ms).unwrap();
+        }
+        append_one_record(log);
+
+        // This callback stands in for the other thread. It runs inside `look_at_followers`, after the first read of
+        // the high watermark and before the proposal.
+        let same_log = log.clone();
+        let committed = Committed::UpTo(high_watermark);
+        log.when_committed(1, LEADER_EPOCH, Box::new(move |_| same_log.set_committed(committed)));
+        assert_eq!(log.high_watermark(), 0);
+        partition.look_at_followers();
+
+        assert_eq!(log.high_watermark(), high_watermark);
+        assert_eq!(partition.shared.isr_changes.has_pending(), is_proposed);
+    }
+}

@@ -1,0 +1,175 @@
+//! A produce with `acks=all` that waits until all its records are committed.
+//!
+//! The log calls back once for each batch, when a sync or another replica was what it took; the last
+//! call wakes the request.
+//!
+//! A request's `timeout_ms` limits how long it waits for followers, as in Kafka, where the local write is over
+//! before that time begins. Our own disk is not subject to it: what was written stays, so a client that is told
+//! of a timeout would write its records a second time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use broker_common::callback::surely_called;
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+use storage::{Durable, Log, NotDurable};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::Partition;
+use crate::error_mapping::ToErrorCode;
+
+/// Batches of one request that are not committed yet.
+#[derive(Debug, Default)]
+pub struct ProduceWait {
+    shared: Arc<Shared>,
+    /// Batches of partitions that have no other replica.
+    lone: usize,
+    followed: Vec<Followed>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    lone_finished: AtomicUsize,
+    /// The numbers of batches that followers have too, or that failed.
+    followed_finished: Mutex<Vec<usize>>,
+    wake: Notify,
+    failed: Mutex<Vec<(usize, NotCommitted)>>,
+}
+
+/// A batch that waits for followers.
+#[derive(Debug)]
+struct Followed {
+    number: usize,
+    partition: Arc<Partition>,
+    min_insync_replicas: i32,
+}
+
+/// Why `acks=all` cannot be answered well. The batch is in the log.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotCommitted {
+    #[error(transparent)]
+    NotDurable(#[from] NotDurable),
+    #[error("the in-sync replicas did not all take it in time")]
+    TimedOut,
+    /// Followers have left the ISR meanwhile.
+    #[error("it was written to fewer in-sync replicas than required")]
+    TooFewInSync,
+    /// Who would have told has panicked: a defect.
+    #[error("nobody knows whether the records are committed")]
+    Unanswered,
+}
+
+impl ProduceWait {
+    /// Waits for everything before `end` in `log`, appended in `leader_epoch`; `number` names the
+    /// batch in the outcome.
+    pub fn add(&mut self, log: &Arc<Log>, end: i64, leader_epoch: i32, number: usize) {
+        self.lone += 1;
+        let done = self.callback(number, |shared| {
+            shared.lone_finished.fetch_add(1, Ordering::AcqRel);
+        });
+        log.when_committed(end, leader_epoch, Box::new(done));
+    }
+
+    /// The same for a partition with other replicas.
+    pub fn add_followed(
+        &mut self,
+        (partition, log): (&Arc<Partition>, &Arc<Log>),
+        end: i64,
+        leader_epoch: i32,
+        number: usize,
+    ) {
+        let min_insync_replicas = log.config().min_insync_replicas;
+        self.followed.push(Followed { number, partition: partition.clone(), min_insync_replicas });
+        let done =
+            self.callback(number, move |shared| shared.followed_finished.lock().push(number));
+        log.when_committed(end, leader_epoch, Box::new(done));
+    }
+
+    /// Who is told what has become of a batch, and counts it as finished then.
+    fn callback<F: FnOnce(&Shared) + Send>(
+        &self,
+        number: usize,
+        finish: F,
+    ) -> impl FnOnce(Result<Durable, NotDurable>) + Send + use<F> {
+        let shared = self.shared.clone();
+        surely_called(move |result: Option<Result<Durable, NotDurable>>| {
+            let error = match result {
+                Some(Ok(_durable)) => None,
+                Some(Err(error)) => Some(error.into()),
+                None => Some(NotCommitted::Unanswered),
+            };
+            if let Some(error) = error {
+                shared.failed.lock().push((number, error));
+            }
+            finish(&shared);
+            shared.wake.notify_one();
+        })
+    }
+
+    /// Waits until each batch is committed or will not become so, for followers no longer than
+    /// `followers_max`: the numbers of those that are not committed, and why.
+    pub async fn failed(self, followers_max: Duration) -> Vec<(usize, NotCommitted)> {
+        if !self.followed.is_empty() {
+            self.await_followers(followers_max).await;
+        }
+        while self.shared.lone_finished.load(Ordering::Acquire) < self.lone {
+            self.shared.wake.notified().await;
+        }
+        std::mem::take(&mut *self.shared.failed.lock())
+    }
+
+    async fn await_followers(&self, followers_max: Duration) {
+        let deadline = Instant::now() + followers_max;
+        while self.shared.followed_finished.lock().len() < self.followed.len() {
+            if timeout_at(deadline, self.shared.wake.notified()).await.is_err() {
+                break;
+            }
+        }
+        // A permit that was for the others must not be lost.
+        self.shared.wake.notify_one();
+        let finished = self.shared.followed_finished.lock().clone();
+        let mut failed = self.shared.failed.lock();
+        for one in &self.followed {
+            let has_enough = one.partition.has_enough_in_sync(one.min_insync_replicas);
+            if failed.iter().any(|(number, _)| *number == one.number) {
+                continue;
+            }
+            if !has_enough {
+                failed.push((one.number, NotCommitted::TooFewInSync));
+            } else if !finished.contains(&one.number) {
+                failed.push((one.number, NotCommitted::TimedOut));
+            }
+        }
+    }
+}
+
+impl ToErrorCode for NotCommitted {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            NotCommitted::NotDurable(error) => error.error_code(),
+            NotCommitted::TimedOut => ErrorCode::RequestTimedOut,
+            NotCommitted::TooFewInSync => ErrorCode::NotEnoughReplicasAfterAppend,
+            NotCommitted::Unanswered => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_that_nobody_speaks_of_any_more_has_failed() {
+        let wait = ProduceWait { lone: 2, ..Default::default() };
+        let finish = |shared: &Shared| {
+            shared.lone_finished.fetch_add(1, Ordering::AcqRel);
+        };
+        drop(wait.callback(3, finish));
+        wait.callback(4, finish)(Err(NotDurable::NotLeader));
+        let expected = [(3, NotCommitted::Unanswered), (4, NotDurable::NotLeader.into())];
+        assert_eq!(wait.failed(Duration::ZERO).await, expected);
+    }
+}

@@ -1,0 +1,315 @@
+//! A leader whose follower the test plays, over the network.
+
+use broker_client::{Client, ClientConfig};
+use broker_common::address::Address;
+use controller::command::{
+    AlterConfigs, AlterPartitionReassignments, BrokerWish, Command, ConfigChange, ConfigOperation,
+    ConfigOperations, CreateTopics, LinkReport, NewTopic, Outcome, PartitionRef, Reassignment,
+    RegisterBroker,
+};
+use controller::image::configs::ConfigResource;
+use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
+use protocol_codec::records::BatchBuilder;
+use protocol_codec::{ErrorCode, Uuid};
+
+use crate::run::testing::TestNode;
+
+const FOLLOWER: i32 = 7;
+
+struct Scene {
+    node: TestNode,
+    topic_id: Uuid,
+    follower_epoch: i64,
+}
+
+impl Scene {
+    /// A topic `t` with a partition of two replicas, of which the test is the second.
+    async fn new(overrides: &[&str]) -> Self {
+        let node = TestNode::start(overrides).await;
+        let leader = node.broker().node_id();
+        let controller = node.broker().controller().clone();
+        let registration = RegisterBroker {
+            broker_id: FOLLOWER,
+            incarnation_id: Uuid::from_bytes([7; 16]),
+            log_dirs: vec![Uuid::from_bytes([8; 16])],
+            ..RegisterBroker::default()
+        };
+        let outcome = controller.submit(Command::RegisterBroker(registration)).await.unwrap();
+        let Outcome::RegisterBroker(Ok(follower_epoch)) = outcome else { panic!("{outcome:?}") };
+        let applied = controller.image().last_applied.index;
+        let heartbeat = Command::BrokerHeartbeat {
+            broker_id: FOLLOWER,
+            broker_epoch: follower_epoch,
+            applied,
+            wish: BrokerWish::Serve,
+            offline_dirs: vec![],
+            full_dirs: vec![],
+            hung_dirs: vec![],
+            links: LinkReport::default(),
+        };
+        controller.submit(heartbeat).await.unwrap();
+        let topic = NewTopic {
+            name: "t".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![(0, vec![leader, FOLLOWER])],
+            configs: vec![],
+        };
+        let create = CreateTopics { topics: vec![topic], ..CreateTopics::default() };
+        let outcome = controller.submit(Command::CreateTopics(create)).await.unwrap();
+        let Outcome::CreateTopics(created) = outcome else { panic!("{outcome:?}") };
+        let topic_id = created[0].result.as_ref().unwrap().topic_id;
+        Self { node, topic_id, follower_epoch }
+    }
+
+    async fn configure(&self, resource: ConfigResource, name: &str, value: &str) {
+        let operation = ConfigOperation::Set(Some(value.into()));
+        let operations = ConfigOperations::Incremental(vec![(name.into(), operation)]);
+        let changes = vec![ConfigChange { resource, operations }];
+        let alter = AlterConfigs { changes, validate_only: false };
+        let outcome = self.node.broker().controller().submit(Command::AlterConfigs(alter)).await;
+        let Ok(Outcome::AlterConfigs(results)) = outcome else { panic!("{outcome:?}") };
+        results[0].result.as_ref().unwrap();
+    }
+
+    async fn reassign(&self, replicas: Vec<i32>) {
+        let partition = PartitionRef { topic: "t".into(), partition_id: 0 };
+        let reassignment = Reassignment { partition, replicas: Some(replicas) };
+        let command = Command::AlterPartitionReassignments(AlterPartitionReassignments {
+            reassignments: vec![reassignment],
+            allow_replication_factor_change: true,
+        });
+        self.node.broker().controller().submit(command).await.unwrap();
+    }
+
+    /// Another connection: an answer that is awaited holds up those behind it.
+    fn client(&self) -> Client {
+        let address = self.node.address();
+        let address = Address { host: address.ip().to_string().into(), port: address.port() };
+        Client::connect(address, ClientConfig::default())
+    }
+
+    /// Produces one record with `acks=all`.
+    async fn produce(client: Client, topic_id: Uuid, timeout_ms: i32) -> (ErrorCode, i64) {
+        let mut batch = BatchBuilder::new();
+        batch.append(0, None, Some(b"value"), &[]).unwrap();
+        let data = produce::PartitionProduceData {
+            index: 0,
+            records: Some(batch.build().unwrap().into()),
+        };
+        let topic = produce::TopicProduceData {
+            topic_id,
+            partition_data: vec![data],
+            ..Default::default()
+        };
+        let request = produce::Request {
+            acks: -1,
+            timeout_ms,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
+        let response = client.call(13, &request).await.unwrap();
+        let partition = &response.responses[0].partition_responses[0];
+        (ErrorCode::from_code(partition.error_code).unwrap(), partition.base_offset)
+    }
+
+    async fn fetch(&self, replica: (i32, i64), offset: i64) -> fetch::PartitionData {
+        self.fetch_of_log(replica, 0, offset).await
+    }
+
+    /// The fetch of a replica whose log begins at `log_start_offset`.
+    async fn fetch_of_log(
+        &self,
+        replica: (i32, i64),
+        log_start_offset: i64,
+        offset: i64,
+    ) -> fetch::PartitionData {
+        let partition = fetch::FetchPartition {
+            partition: 0,
+            fetch_offset: offset,
+            log_start_offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let topic = fetch::FetchTopic {
+            topic_id: self.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let mut request =
+            fetch::Request { session_epoch: -1, topics: vec![topic], ..Default::default() };
+        (request.replica_state.replica_id, request.replica_state.replica_epoch) = replica;
+        let response = self.client().call(17, &request).await.unwrap();
+        response.responses[0].partitions[0].clone()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acks_all_waits_for_the_follower() {
+    let scene = Scene::new(&[]).await;
+    let follower = (FOLLOWER, scene.follower_epoch);
+    let produced = tokio::spawn(Scene::produce(scene.client(), scene.topic_id, 60_000));
+    let mut fetched = scene.fetch(follower, 0).await;
+    while fetched.records.as_ref().is_none_or(|records| records.is_empty()) {
+        fetched = scene.fetch(follower, 0).await;
+    }
+    assert_eq!(fetched.high_watermark, 0, "the follower has not said that it has it");
+    let seen = scene.fetch((-1, -1), 0).await;
+    assert_eq!(seen.records.map(|records| records.len()), Some(0));
+    // Who is no registered broker cannot say it either.
+    for epoch in [scene.follower_epoch - 1, i64::MAX] {
+        let forged = scene.fetch((FOLLOWER, epoch), 1).await;
+        assert_eq!(forged.error_code, ErrorCode::NotLeaderOrFollower.code());
+    }
+    assert_eq!(scene.fetch(follower, 1).await.high_watermark, 1);
+    assert_eq!(produced.await.unwrap(), (ErrorCode::None, 0));
+    assert!(scene.fetch((-1, -1), 0).await.records.is_some_and(|records| !records.is_empty()));
+    scene.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_was_moved_away_is_neither_led_nor_kept() {
+    let scene = Scene::new(&[]).await;
+    let replicas = scene.node.broker().replicas();
+    let partition = replicas.partition("t", 0).unwrap();
+    scene.reassign(vec![FOLLOWER]).await;
+    assert_eq!(partition.leadership().leader, FOLLOWER);
+    assert!(replicas.partition("t", 0).is_none());
+    assert!(replicas.logs().get(partition.topic_partition()).is_none());
+    scene.node.stop().await;
+}
+
+/// The high watermark waits for it until it has been silent for a second: somebody has to look.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_replica_that_dies_before_it_is_in_sync_holds_up_nobody() {
+    let scene = Scene::new(&[]).await;
+    let leader = scene.node.broker().node_id();
+    let follower = (FOLLOWER, scene.follower_epoch);
+    let produce = || Scene::produce(scene.client(), scene.topic_id, 60_000);
+    scene.reassign(vec![leader]).await;
+    assert_eq!(produce().await, (ErrorCode::None, 0));
+    scene.reassign(vec![leader, FOLLOWER]).await;
+    let _ = scene.fetch(follower, 0).await;
+    assert_eq!(produce().await, (ErrorCode::None, 1));
+    let _it_keeps_up = scene.fetch(follower, 1).await;
+    assert_eq!(produce().await, (ErrorCode::None, 2));
+    scene.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_produce_waits_for_followers_no_longer_than_it_says() {
+    let scene = Scene::new(&[]).await;
+    let (code, _) = Scene::produce(scene.client(), scene.topic_id, 10).await;
+    assert_eq!(code, ErrorCode::RequestTimedOut);
+    scene.node.stop().await;
+}
+
+/// It is alive, so only its lag tells.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_is_silent_for_too_long_is_not_waited_for() {
+    let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
+    let scene = Scene::new(&keys).await;
+    let (code, offset) = Scene::produce(scene.client(), scene.topic_id, 60_000).await;
+    assert_eq!((code, offset), (ErrorCode::None, 0));
+    let image = scene.node.broker().image();
+    let partition = image.topics.by_name("t").unwrap().partition(0).unwrap();
+    assert_eq!(partition.isr, [scene.node.broker().node_id()]);
+    scene.node.stop().await;
+}
+
+/// Until it has deleted them too, it could bring them back as the next leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_records_waits_for_the_follower() {
+    let scene = Scene::new(&[]).await;
+    let follower = (FOLLOWER, scene.follower_epoch);
+    let produced = tokio::spawn(Scene::produce(scene.client(), scene.topic_id, 60_000));
+    while scene.fetch(follower, 0).await.records.is_none_or(|records| records.is_empty()) {}
+    let _ = scene.fetch(follower, 1).await;
+    assert_eq!(produced.await.unwrap(), (ErrorCode::None, 0));
+
+    let delete = |timeout_ms| {
+        let partition = delete_records::DeleteRecordsPartition { partition_index: 0, offset: 1 };
+        let partitions = vec![partition];
+        let topic = delete_records::DeleteRecordsTopic { name: "t".into(), partitions };
+        let request = delete_records::Request { topics: vec![topic], timeout_ms };
+        let client = scene.client();
+        async move {
+            let mut response = client.call(2, &request).await.unwrap();
+            let partition = response.topics.remove(0).partitions.remove(0);
+            (partition.error_code, partition.low_watermark)
+        }
+    };
+    assert_eq!(delete(1).await, (ErrorCode::RequestTimedOut.code(), 0));
+    let deleted = tokio::spawn(delete(60_000));
+    assert_eq!(scene.fetch_of_log(follower, 1, 1).await.log_start_offset, 1);
+    assert_eq!(deleted.await.unwrap(), (0, 1));
+    scene.node.stop().await;
+}
+
+/// What it takes to catch up must not be missing where producers wait.
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
+    let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
+    let scene = Scene::new(&keys).await;
+    let thrown_out = Scene::produce(scene.client(), scene.topic_id, 60_000).await;
+    assert_eq!(thrown_out, (ErrorCode::None, 0));
+    let broker = scene.node.broker();
+    let partition = broker.replicas().partition("t", 0).unwrap();
+    let served = async || {
+        let fetched = scene.fetch((FOLLOWER, scene.follower_epoch), 0).await;
+        fetched.records.is_some_and(|records| !records.is_empty())
+    };
+    let fetching = &broker.replicas().throttles().fetching;
+    let may_fetch = || {
+        fetching.record(broker.node(), &partition, 1000);
+        fetching.pause(broker.node(), &partition).is_zero()
+    };
+    let throttle = async |replicas: &str| {
+        for side in ["leader", "follower"] {
+            let rate = format!("{side}.replication.throttled.rate");
+            scene.configure(ConfigResource::default_broker(), &rate, "1").await;
+            let named = format!("{side}.replication.throttled.replicas");
+            scene.configure(ConfigResource::topic("t"), &named, replicas).await;
+        }
+    };
+    assert!(served().await && served().await && may_fetch());
+    throttle("*").await;
+    assert!(served().await, "there is no debt yet");
+    assert!(!served().await && !may_fetch());
+    throttle("0:99").await;
+    assert!(served().await && may_fetch());
+    scene.node.stop().await;
+}
+
+/// KIP-207: the last leader may have shown more than this one knows to be committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_names_no_end_before_it_knows_it() {
+    let scene = Scene::new(&[]).await;
+    let (code, _) = Scene::produce(scene.client(), scene.topic_id, 10).await;
+    assert_eq!(code, ErrorCode::RequestTimedOut);
+    let broker = scene.node.broker();
+    let image = broker.image();
+    let mut elected = (**image.topics.by_name("t").unwrap().partition(0).unwrap()).clone();
+    elected.leader_epoch += 1;
+    let _isr_is_as_it_was = broker.replicas().partition("t", 0).unwrap().update(&elected);
+    let latest = async |version, isolation_level| {
+        let partition = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
+        let topic =
+            list_offsets::ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
+        let topics = vec![topic];
+        let request =
+            list_offsets::Request { replica_id: -1, isolation_level, topics, ..Default::default() };
+        let answer = scene.client().call(version, &request).await.unwrap();
+        let partition = &answer.topics[0].partitions[0];
+        (ErrorCode::from_code(partition.error_code).unwrap(), partition.offset)
+    };
+    for isolation_level in [0, 1] {
+        assert_eq!(latest(4, isolation_level).await, (ErrorCode::LeaderNotAvailable, -1));
+        assert_eq!(latest(5, isolation_level).await, (ErrorCode::OffsetNotAvailable, -1));
+    }
+    let _ = scene.fetch((FOLLOWER, scene.follower_epoch), 1).await;
+    for isolation_level in [0, 1] {
+        assert_eq!(latest(5, isolation_level).await, (ErrorCode::None, 1));
+    }
+    scene.node.stop().await;
+}

@@ -1,0 +1,149 @@
+//! Replication quotas (KIP-73): how fast replicas that are not in sync are served here, and fetch here.
+//!
+//! What was sent is a debt that is paid off at the configured rate; while there is one, throttled replicas
+//! wait. Those in sync never do, for producers wait for them. Tools set the rate on brokers and name the
+//! replicas on topics while partitions move.
+
+use std::time::Duration;
+
+use broker_config::ReplicationConfig;
+use controller::MetadataImage;
+use controller::image::configs::ConfigResource;
+use parking_lot::Mutex;
+
+use super::Partition;
+use crate::node::NodeContext;
+
+/// Nobody waits longer without looking again: the rate may be another one by then.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Both sides of one broker.
+#[derive(Debug)]
+pub struct Throttles {
+    /// What followers are sent.
+    pub serving: Throttle,
+    /// What leaders send.
+    pub fetching: Throttle,
+}
+
+#[derive(Debug)]
+pub struct Throttle {
+    /// The topic's config that names the throttled replicas.
+    replicas: &'static str,
+    /// In bytes a second.
+    rate: fn(&ReplicationConfig) -> Option<u64>,
+    debt: Mutex<Debt>,
+}
+
+#[derive(Debug, Default)]
+struct Debt {
+    bytes: f64,
+    at_ms: i64,
+}
+
+impl Default for Throttles {
+    fn default() -> Self {
+        let throttle = |replicas, rate| Throttle { replicas, rate, debt: Mutex::default() };
+        Self {
+            serving: throttle("leader.replication.throttled.replicas", |c| c.leader_throttled_rate),
+            fetching: throttle("follower.replication.throttled.replicas", |c| {
+                c.follower_throttled_rate
+            }),
+        }
+    }
+}
+
+impl Throttle {
+    /// For how long a replica of the partition that is not in sync has to wait; zero for not at all.
+    pub fn pause(&self, node: &NodeContext, partition: &Partition) -> Duration {
+        let rate = self.rate_of(node, partition);
+        rate.map_or(Duration::ZERO, |rate| self.debt.lock().pause(rate, node.clock.monotonic_ms()))
+    }
+
+    /// Such a replica was sent so many bytes.
+    pub fn record(&self, node: &NodeContext, partition: &Partition, bytes: usize) {
+        if let Some(rate) = self.rate_of(node, partition) {
+            self.debt.lock().add(bytes, rate, node.clock.monotonic_ms());
+        }
+    }
+
+    fn rate_of(&self, node: &NodeContext, partition: &Partition) -> Option<u64> {
+        let rate = (self.rate)(&node.config().replication)?;
+        self.is_named(&node.image(), partition, node.node_id).then_some(rate)
+    }
+
+    fn is_named(&self, image: &MetadataImage, partition: &Partition, broker_id: i32) -> bool {
+        let name = partition.topic_partition();
+        let configs = image.configs.of(&ConfigResource::topic(name.topic.clone()));
+        let replicas = configs.and_then(|configs| configs.get(self.replicas));
+        replicas.is_some_and(|replicas| names(replicas, name.partition, broker_id))
+    }
+}
+
+/// `*` or `partition:broker,partition:broker`.
+fn names(replicas: &str, partition: i32, broker_id: i32) -> bool {
+    let own = format!("{partition}:{broker_id}");
+    replicas.split(',').map(str::trim).any(|replica| replica == "*" || replica == own)
+}
+
+impl Debt {
+    fn add(&mut self, bytes: usize, rate: u64, now_ms: i64) {
+        self.pay(rate, now_ms);
+        self.bytes += bytes as f64;
+    }
+
+    fn pause(&mut self, rate: u64, now_ms: i64) -> Duration {
+        self.pay(rate, now_ms);
+        if self.bytes <= 0.0 {
+            return Duration::ZERO;
+        }
+        let seconds = self.bytes / rate as f64;
+        Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX)
+    }
+
+    fn pay(&mut self, rate: u64, now_ms: i64) {
+        let seconds = (now_ms - self.at_ms) as f64 / 1000.0;
+        self.bytes = (self.bytes - seconds * rate as f64).max(0.0);
+        self.at_ms = now_ms;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_debt_is_paid_off_at_the_rate_of_the_moment() {
+        let mut debt = Debt::default();
+        assert_eq!(debt.pause(0, 5), Duration::ZERO);
+        debt.add(1000, 2000, 5);
+        assert_eq!(debt.pause(2000, 5), Duration::from_millis(500));
+        assert_eq!(debt.pause(2000, 255), Duration::from_millis(250));
+        assert_eq!(debt.pause(0, 1_000_000), PAUSE_MAX, "a rate of 0 lets nothing pass");
+        assert_eq!(debt.pause(5000, 1_000_000), Duration::from_millis(100));
+        assert_eq!(debt.pause(5000, 1_000_100), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_throttled_copy_takes_as_long_as_the_rate_says() {
+        const RATE: u64 = 1_000_000;
+        const ANSWER: usize = 300_000;
+        let (mut debt, mut sent, mut now_ms) = (Debt::default(), 0, 0);
+        while now_ms < 10_000 {
+            let pause = debt.pause(RATE, now_ms);
+            if pause.is_zero() {
+                debt.add(ANSWER, RATE, now_ms);
+                sent += ANSWER;
+            }
+            now_ms += i64::try_from(pause.as_millis()).unwrap().max(1);
+        }
+        let allowed = 10 * usize::try_from(RATE).unwrap();
+        assert!((allowed..=allowed + ANSWER).contains(&sent), "{sent}");
+    }
+
+    #[test]
+    fn replicas_are_named_by_partition_and_broker() {
+        assert!(names("*", 3, 1) && names("0:1,3:1", 3, 1));
+        assert!(!names("", 3, 1) && !names("3:2,1:3,33:1", 3, 1));
+    }
+}

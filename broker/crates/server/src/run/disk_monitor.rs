@@ -1,0 +1,142 @@
+//! The thread that detects hung log directories and returns them to service.
+//!
+//! The monitor never accesses a disk itself and does not depend on the runtime. It parks while no directory has an
+//! I/O call in flight, and a healthy disk is never probed.
+
+mod detector;
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use broker_common::watchdog;
+use storage::{LogDir, attempt};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+
+use self::detector::{Action, Detector, SAMPLE_INTERVAL, Sample};
+use crate::broker::Broker;
+
+/// A parked monitor checks at this interval whether its broker still exists.
+const PARK_MAX: Duration = Duration::from_secs(600);
+
+struct Monitor {
+    dirs: Vec<MonitoredDir>,
+    runtime: Handle,
+    /// Triggers a heartbeat.
+    heartbeat: Arc<Notify>,
+}
+
+struct MonitoredDir {
+    dir: Arc<LogDir>,
+    detector: Detector,
+    probe: Option<JoinHandle<()>>,
+}
+
+/// Starts the monitor, which runs until the broker is dropped. It notifies `heartbeat` when a directory hangs.
+pub(super) fn start(broker: &Arc<Broker>, heartbeat: Arc<Notify>) -> io::Result<()> {
+    let monitored = |dir: &Arc<LogDir>| MonitoredDir {
+        dir: Arc::clone(dir),
+        detector: Detector::default(),
+        probe: None,
+    };
+    let dirs = broker.log_manager().log_dirs().map(monitored).collect();
+    let monitor = Monitor { dirs, runtime: Handle::current(), heartbeat };
+    let broker = Arc::downgrade(broker);
+    thread::Builder::new().name("disk-monitor".to_owned()).spawn(move || monitor.run(&broker))?;
+    Ok(())
+}
+
+impl Monitor {
+    fn run(mut self, broker: &Weak<Broker>) {
+        self.dirs.iter().for_each(|one| one.dir.io().attach_monitor());
+        loop {
+            thread::sleep(SAMPLE_INTERVAL);
+            let Some(broker) = broker.upgrade() else { return };
+            attempt("the disk monitor", || self.sample(&broker));
+            drop(broker);
+            let is_idle =
+                |one: &MonitoredDir| !one.dir.is_hung() && one.dir.io().unpark_on_next_call();
+            if self.dirs.iter().all(is_idle) {
+                thread::park_timeout(PARK_MAX);
+            }
+        }
+    }
+
+    fn sample(&mut self, broker: &Arc<Broker>) {
+        for one in &mut self.dirs {
+            let sample = Sample {
+                is_stalled: one.dir.io().sample(),
+                is_probing: one.probe.as_ref().is_some_and(|probe| !probe.is_finished()),
+                is_hung: one.dir.is_hung(),
+            };
+            if sample.is_stalled {
+                // If the blocked thread is the worker that last polled for network events, the other workers
+                // remain parked until a task wakes one of them.
+                self.runtime.spawn(async {});
+            }
+            match one.detector.observe(sample) {
+                Some(Action::Probe) => one.start_probe(broker),
+                Some(Action::MarkHung) => {
+                    one.mark_hung();
+                    self.runtime.spawn(move_leadership(broker.clone(), self.heartbeat.clone()));
+                }
+                Some(Action::Resume) => one.try_resume(broker),
+                None => {}
+            }
+        }
+        // The clients of a single broker with a single directory have no alternative to waiting.
+        let has_alternative = || self.dirs.len() > 1 || broker.image().brokers.len() > 1;
+        if self.dirs.iter().any(|one| one.dir.is_hung()) && has_alternative() {
+            let tasks = watchdog::sweep();
+            if tasks > 0 {
+                tracing::warn!(
+                    tasks,
+                    "Closed connections and restarted tasks that a hung disk blocks"
+                );
+            }
+        }
+    }
+}
+
+impl MonitoredDir {
+    fn start_probe(&mut self, broker: &Broker) {
+        let (logs, dir) = (Arc::clone(broker.replicas().logs()), Arc::clone(&self.dir));
+        let probe = thread::Builder::new().name("disk-probe".to_owned());
+        let probe = probe.spawn(move || logs.probe(&dir));
+        self.probe = probe
+            .inspect_err(
+                |error| tracing::warn!(%error, "Cannot start a thread to probe a slow disk"),
+            )
+            .ok();
+    }
+
+    fn mark_hung(&self) {
+        self.dir.io().mark_hung();
+        tracing::error!(
+            dir = %self.dir.path().display(),
+            "Log directory is hung: an I/O call and a probe write have been blocked for more than 3 s. Other in-sync \
+             replicas take over its partitions, and it returns to service when the disk responds. Check the disk and \
+             the kernel log"
+        );
+    }
+
+    fn try_resume(&self, broker: &Broker) {
+        if self.dir.io().try_resume() {
+            tracing::info!(dir = %self.dir.path().display(), "Log directory responds again");
+            // The coordinators have postponed their timers.
+            broker.groups().replicas_changed();
+            broker.transactions().replicas_changed();
+            broker.shares().coordinator().replicas_changed();
+        }
+    }
+}
+
+/// Reports a hung directory to the active controller.
+async fn move_leadership(broker: Arc<Broker>, heartbeat: Arc<Notify>) {
+    // The metadata log is often on the same disk. A handover needs no write, so it still succeeds now, whereas the
+    // leader changes would block this controller until the other voters time out.
+    broker.controller().hand_over().await;
+    heartbeat.notify_one();
+}

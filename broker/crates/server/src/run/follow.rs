@@ -1,0 +1,100 @@
+//! What this broker does when the metadata changes. Runs on the metadata publisher's thread, before
+//! anybody sees the new image and before the command that caused it is answered.
+//!
+//! A panic in one part keeps no other from following.
+
+use std::sync::Arc;
+
+use broker_common::clock::Clock;
+use broker_config::LiveConfig;
+use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::transaction::TransactionCoordinator;
+use broker_security::Authorizer;
+use broker_security::authenticator::Authenticator;
+use controller::image::configs::ConfigResourceType;
+use controller::{MetadataDelta, MetadataImage};
+use storage::attempt;
+
+use super::neighbours;
+use crate::connectivity::Connectivity;
+use crate::quorum::Identity;
+use crate::quota::Quotas;
+use crate::replication::ReplicaManager;
+use crate::share::Shares;
+
+/// Everything that follows the metadata.
+#[derive(Debug)]
+pub(super) struct Follower {
+    pub(super) node_id: i32,
+    pub(super) config: Arc<LiveConfig>,
+    pub(super) connectivity: Arc<Connectivity>,
+    pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) groups: GroupCoordinator,
+    pub(super) transactions: TransactionCoordinator,
+    pub(super) shares: Arc<Shares>,
+    pub(super) identity: Arc<Identity>,
+    pub(super) authorizer: Arc<dyn Authorizer>,
+    pub(super) authenticator: Arc<Authenticator>,
+    pub(super) quotas: Arc<Quotas>,
+    pub(super) clock: Clock,
+}
+
+impl Follower {
+    pub(super) fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let _roles = self.connectivity.lock_roles();
+        self.identity.follow(image);
+        attempt("following the access control entries", || self.authorizer.follow(image));
+        let changed = |kind| delta.configs_changed.keys().any(move |r| r.kind == kind);
+        if changed(ConfigResourceType::Broker) {
+            attempt("following the broker's settings", || self.config.follow(&image.configs));
+        }
+        attempt("following who may log in", || {
+            self.authenticator.follow(delta, image, &self.config.load().sasl);
+        });
+        if delta.client_quotas_changed {
+            attempt("following the quotas", || self.quotas.follow(&image.client_quotas));
+        }
+        let log_config = |image: &MetadataImage, topic: &str| {
+            self.config.load().topic_log_config(&image.configs, topic)
+        };
+        let update = |topic: &str| {
+            attempt(format_args!("following the settings of {topic}"), || {
+                self.replicas.update_config(topic, &log_config(image, topic));
+            });
+        };
+        if changed(ConfigResourceType::Broker) {
+            // Topics that set nothing take the broker's values.
+            image.topics.iter().for_each(|topic| update(&topic.name));
+        } else {
+            let topics =
+                delta.configs_changed.keys().filter(|r| r.kind == ConfigResourceType::Topic);
+            topics.for_each(|topic| update(&topic.name));
+        }
+        // After the settings: by them a leader judges a new ISR.
+        attempt("following the replicas", || {
+            self.replicas.apply(delta, image, &log_config, self.clock.wall_ms());
+        });
+        if !delta.brokers_changed.is_empty() && self.replicas.is_serving(image) {
+            attempt("following the brokers", || self.follow_brokers(delta, image));
+        }
+        attempt("following the groups' partitions", || {
+            self.groups.apply(delta, image, self.node_id);
+        });
+        attempt("following the partitions of transactions", || {
+            self.transactions.follow_leaders(delta, image, self.node_id);
+        });
+        attempt("following the partitions of share groups", || {
+            self.shares.follow(delta, image, self.node_id);
+        });
+    }
+
+    /// This broker serves, and it or another one has come, gone or changed.
+    fn follow_brokers(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        for conflict in neighbours::conflicts(delta, image, self.node_id) {
+            tracing::warn!("{conflict}");
+        }
+        if delta.brokers_changed.contains(&self.node_id) {
+            self.replicas.delete_moved(image, self.clock.wall_ms());
+        }
+    }
+}

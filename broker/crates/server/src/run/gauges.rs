@@ -1,0 +1,220 @@
+//! What `/metrics` asks the running broker for.
+
+mod groups;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use broker_common::prometheus::exposition::Exposition;
+use broker_coordinator::transaction::view::Census;
+use controller::MetadataImage;
+use controller::image::topics::{PartitionRegistration, TopicImage};
+use rustls_pki_types::UnixTime;
+use storage::{Log, TopicPartition};
+
+use crate::broker::Broker;
+use crate::metrics::controller::{ControllerGauges, RaftGauges};
+use crate::metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManagerGauges};
+use crate::metrics::{Gauges, cleaner};
+use crate::quota::metrics;
+use crate::replication::Partition;
+use crate::replication::partition::Replication;
+
+/// The gauges of one broker. It does not keep the broker alive.
+#[derive(Debug)]
+pub(super) struct BrokerGauges {
+    broker: Weak<Broker>,
+}
+
+impl BrokerGauges {
+    pub(super) fn new(broker: &Arc<Broker>) -> Self {
+        Self { broker: Arc::downgrade(broker) }
+    }
+}
+
+impl Gauges for BrokerGauges {
+    fn collect(&self, out: &mut Exposition) {
+        let Some(broker) = self.broker.upgrade() else { return };
+        let image = broker.image();
+        let mut sums = ReplicaManagerGauges::default();
+        for topic in image.topics.iter() {
+            kafka::topic_partitions(out, &topic.name, topic.partitions().len());
+            for (number, registration) in topic.numbered_partitions() {
+                if let Some(partition) = broker.replicas().partition(&topic.name, number) {
+                    collect_partition(out, topic, registration, &partition, &mut sums);
+                    sums.late_transactions += usize::from(is_late(&broker, &partition));
+                }
+            }
+        }
+        for topic in broker.replicas().topics().iter() {
+            topic.counters.collect_topic(&topic.name, out);
+        }
+        let dirs = broker.log_manager().describe_dirs();
+        sums.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
+        sums.hung_log_directories = dirs.iter().filter(|dir| dir.is_hung).count();
+        sums.damaged_files = broker.log_manager().damaged_files();
+        sums.collect(out);
+        kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
+        let isr = broker.replicas().isr_counters();
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
+        kafka::unclean_elections(out, count(&isr.unclean_elections));
+        connectivity(&broker, out);
+        let now_ms = broker.clock().wall_ms();
+        cleaner::collect(&broker.log_manager().cleaner_status(now_ms), out);
+        let quorum = broker.controller().quorum_status();
+        controller(&image, quorum.leader == Some(broker.node_id())).collect(out);
+        let raft = RaftGauges {
+            leader: quorum.leader.unwrap_or(-1),
+            epoch: quorum.leader_epoch,
+            high_watermark: quorum.high_watermark,
+        };
+        raft.collect(out);
+        let addresses: Vec<(i32, String)> = image
+            .brokers
+            .unfenced()
+            .filter_map(|node| Some((node.id, node.endpoints.first()?)))
+            .map(|(id, endpoint)| (id, format!("{}:{}", endpoint.host, endpoint.port)))
+            .collect();
+        kafka::brokers(out, addresses.iter().map(|(id, address)| (*id, address.as_str())));
+        metrics::collect(broker.quotas(), out);
+        broker.authorizer().collect(Instant::now(), out);
+        groups::collect(&broker, out);
+        broker.fetch_sessions().collect(out);
+        broker.shares().collect_memory(out);
+        broker.shares().lost().collect(out);
+        broker.net().processing.collect(out);
+        transactions(&broker, out);
+        broker.telemetry().collect(broker.clock().monotonic_ms(), out);
+        let now = u64::try_from(now_ms).unwrap_or(0);
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(now));
+        for (listener, expiry) in broker.tls().expiries() {
+            kafka::certificate(out, listener, expiry.days_left(now));
+        }
+        for (listener, connections) in connections(&broker) {
+            ListenerGauges { listener: &listener, connections }.collect(out);
+        }
+    }
+}
+
+fn connectivity(broker: &Broker, out: &mut Exposition) {
+    let connectivity = broker.connectivity();
+    let help =
+        "1 while this broker has lost the controller and other brokers and redirects clients.";
+    out.gauge(
+        "barnabas_broker_isolated",
+        help,
+        &[],
+        f64::from(u8::from(connectivity.is_isolated())),
+    );
+    let help = "Active brokers whose inter-broker listener does not respond to this broker.";
+    out.gauge("barnabas_unreachable_brokers", help, &[], connectivity.unreachable_count() as f64);
+}
+
+fn collect_partition(
+    out: &mut Exposition,
+    topic: &TopicImage,
+    registration: &PartitionRegistration,
+    partition: &Partition,
+    sums: &mut ReplicaManagerGauges,
+) {
+    sums.partitions += 1;
+    sums.leaders += usize::from(partition.is_leader());
+    let Some(log) = partition.log() else {
+        sums.offline_replicas += 1;
+        return;
+    };
+    // Without those that a reassignment is adding: they are not missed yet.
+    let Replication { replicas, in_sync, .. } = partition.replication();
+    let wanted = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(replicas);
+    if partition.is_leader() {
+        sums.under_replicated += usize::from(in_sync < replicas);
+        let is_enough = partition.has_enough_in_sync(log.config().min_insync_replicas);
+        sums.under_min_isr += usize::from(!is_enough);
+        sums.at_min_isr += usize::from(is_enough && in_sync == wanted);
+        let moves = [&registration.adding_replicas, &registration.removing_replicas];
+        sums.reassigning += usize::from(moves.iter().any(|replicas| !replicas.is_empty()));
+    }
+    sums.max_lag = sums.max_lag.max(partition.lag().unwrap_or(0));
+    if !log.is_blocked() {
+        sums.producer_ids += log.active_producers().len();
+    }
+    let gauges = PartitionGauges {
+        topic: &topic.name,
+        partition: partition.topic_partition().partition,
+        leader: registration.leader,
+        preferred_leader: registration.replicas.first().copied().unwrap_or(-1),
+        replicas,
+        in_sync_replicas: in_sync,
+        min_in_sync_replicas: wanted,
+        size: log.size(),
+        log_start_offset: log.log_start_offset(),
+        log_end_offset: log.log_end_offset(),
+        high_watermark: Partition::high_watermark(log),
+        segments: log.segment_count(),
+    };
+    gauges.collect(out);
+}
+
+/// How long after its last possible end Kafka calls a transaction late.
+const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
+
+/// Whether a transaction is open in a partition that its coordinator should have ended long ago: it
+/// holds back all who read what is committed (`barnabas txn open`).
+fn is_late(broker: &Broker, partition: &Partition) -> bool {
+    let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
+    if log.is_blocked() || log.last_stable_offset() == Partition::high_watermark(log) {
+        return false;
+    }
+    let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);
+    let since_ms = broker.clock().wall_ms().saturating_sub(timeout_ms + LATE_AFTER_MS);
+    let producers = log.active_producers();
+    let open = producers.iter().filter(|one| one.current_txn_first_offset().is_some());
+    open.map(|producer| producer.last_timestamp()).any(|last_ms| last_ms < since_ms)
+}
+
+fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
+    let count = |is: fn(&PartitionRegistration) -> bool| {
+        let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+        partitions.filter(|partition| is(partition)).count()
+    };
+    let active = image.brokers.unfenced().count();
+    ControllerGauges {
+        is_active,
+        topics: image.topics.len(),
+        partitions: image.topics.partition_count(),
+        topic_config_bytes: image.configs.topic_bytes(),
+        group_config_bytes: image.configs.group_bytes(),
+        delegation_token_bytes: image.delegation_tokens.bytes(),
+        offline_partitions: count(|one| one.leader < 0),
+        preferred_replica_imbalance: count(|one| one.replicas.first() != Some(&one.leader)),
+        active_brokers: active,
+        fenced_brokers: image.brokers.len() - active,
+        last_applied_offset: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),
+    }
+}
+
+/// Transactional ids by the state of their transaction, and whose transactions readers wait for.
+fn transactions(broker: &Broker, out: &mut Exposition) {
+    let mut by_state = Census::default();
+    broker.transactions().visit_machines(|machine| by_state.add(machine.census()));
+    for (state, count) in by_state.iter() {
+        kafka::transactional_ids(out, state.name(), count);
+    }
+    for held in broker.held_back().readers().held(Instant::now()) {
+        let TopicPartition { topic, partition } = &held.partition;
+        let replica = broker.replicas().partition(topic, *partition);
+        // The transaction may have ended since somebody read.
+        let stands = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
+        if replica.is_some_and(|replica| replica.log().is_some_and(stands)) {
+            crate::transaction::holding::readers::held_back(out, &held);
+        }
+    }
+}
+
+/// Open connections by listener.
+fn connections(broker: &Broker) -> BTreeMap<Arc<str>, usize> {
+    broker.net().open_connections.open_by_listener()
+}

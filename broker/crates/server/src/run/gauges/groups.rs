@@ -1,0 +1,115 @@
+//! Groups of all kinds in `/metrics`: how many there are, and how far each has read.
+//!
+//! Coordinators say it, so it is known of groups that nobody is in too: then it matters most. A share group has one for
+//! each partition; so what it has left in a topic is the sum of what all brokers say.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use broker_common::prometheus::exposition::Exposition;
+use broker_coordinator::group::metrics;
+use broker_coordinator::group::metrics::GroupGauges;
+use broker_coordinator::group::view::PROTOCOLS;
+use broker_coordinator::runtime::budget::{PoolUsage, StateBudget};
+use broker_coordinator::share::state::NO_OFFSET;
+use protocol_codec::{StrBytes, Uuid};
+
+use crate::broker::Broker;
+use crate::metrics::{kafka, shares};
+
+/// How far a group is in a topic.
+struct Progress {
+    group: String,
+    topic: String,
+    partitions: Vec<Reached>,
+}
+
+/// How far it is in a partition.
+struct Reached {
+    partition: i32,
+    committed_offset: i64,
+    /// Records behind that offset that a share group is done with.
+    done: i64,
+}
+
+pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
+    let mut sums = GroupGauges::default();
+    let mut progress = of_share_groups(broker);
+    broker.groups().visit(|group| {
+        sums.add(group.protocol(), group.state(), group.offset_count());
+        kafka::group_members(out, group.id(), group.member_count());
+        progress.extend(group.committed().map(|(topic, offsets)| {
+            Progress {
+                group: group.id().to_owned(),
+                topic: topic.to_owned(),
+                partitions: offsets
+                    .map(|(partition, committed_offset)| Reached {
+                        partition,
+                        committed_offset,
+                        done: 0,
+                    })
+                    .collect(),
+            }
+        }));
+    });
+    // What is behind them is read from the logs, which no group is to wait for.
+    for one in &progress {
+        lag(broker, one, out);
+    }
+    sums.collect(&PROTOCOLS, out);
+    broker.groups().config().metrics.collect(Instant::now(), out);
+    let (active, loading) = broker.groups().partitions();
+    let name = "kafka_server_group_coordinator_metrics_num_partitions";
+    metrics::coordinated(out, name, active, loading);
+    let (active, loading) = broker.shares().coordinator().partitions();
+    let name = "kafka_server_share_coordinator_metrics_num_partitions";
+    metrics::coordinated(out, name, active, loading);
+    shares::sessions(out, broker.shares().sessions().len());
+    state_budget(&broker.groups().config().budget, broker.log_manager().producer_count(), out);
+}
+
+fn state_budget(budget: &StateBudget, producers: usize, out: &mut Exposition) {
+    for PoolUsage { pool, used, limit } in budget.usage().chain([budget.producers.usage(producers)])
+    {
+        let help = "The estimated memory of this broker's coordinator and producer state.";
+        out.gauge("barnabas_state_bytes", help, &[("pool", pool)], used as f64);
+        let help = "The limit of a pool, which is half of barnabas.state.max.bytes.";
+        out.gauge("barnabas_state_max_bytes", help, &[("pool", pool)], limit as f64);
+    }
+    let help = "Requests and assignments that were rejected because of barnabas.state.max.bytes.";
+    out.counter("barnabas_state_rejections_total", help, &[], budget.rejections());
+}
+
+fn of_share_groups(broker: &Broker) -> Vec<Progress> {
+    let mut reached: BTreeMap<(StrBytes, Uuid), Vec<Reached>> = BTreeMap::new();
+    broker.shares().coordinator().visit_machines(|machine| {
+        let begun = machine.summaries().filter(|(_, summary)| summary.start_offset != NO_OFFSET);
+        for (key, summary) in begun {
+            reached.entry((key.group.clone(), key.topic_id)).or_default().push(Reached {
+                partition: key.partition,
+                committed_offset: summary.start_offset,
+                done: i64::from(summary.complete_count.max(0)),
+            });
+        }
+    });
+    let image = broker.image();
+    let progress = reached.into_iter().filter_map(|((group, topic_id), partitions)| {
+        let topic = image.topics.by_id(&topic_id)?.name.to_string();
+        Some(Progress { group: group.to_string(), topic, partitions })
+    });
+    progress.collect()
+}
+
+fn lag(broker: &Broker, Progress { group, topic, partitions }: &Progress, out: &mut Exposition) {
+    let mut lag_sum = 0_i64;
+    for Reached { partition, committed_offset, done } in partitions {
+        let (partition, committed_offset) = (*partition, *committed_offset);
+        let replica = broker.replicas().partition(topic, partition);
+        let log = replica.as_ref().and_then(|replica| replica.log());
+        let lag = log.map(|log| (log.unread(committed_offset) - done).max(0));
+        let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
+        offset.collect(out);
+        lag_sum = lag_sum.saturating_add(lag.unwrap_or(0));
+    }
+    kafka::group_lag_sum(out, group, topic, lag_sum);
+}

@@ -1,0 +1,180 @@
+//! The parts of the configuration, as the modules that use them want them.
+
+use std::net::{IpAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use crate::net::NetSettings;
+use crate::net::open_connections::ConnectionLimits;
+use crate::net::rlimit;
+use broker_config::{BrokerConfig, Durability};
+use broker_coordinator::runtime::budget::StateBudget;
+use broker_transport::budget::{MemoryBudget, memory_limit};
+use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
+
+/// Stands for "never" where a timer needs a time.
+const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+
+pub(super) fn net(config: &BrokerConfig) -> NetSettings {
+    let idle = config.connections.connections_max_idle_ms;
+    NetSettings {
+        frame_bytes_max: config.network.socket_request_max_bytes,
+        stranger_bytes_max: config.sasl.max_receive_size,
+        idle_max: idle.map_or(FOREVER, Duration::from_millis).min(FOREVER),
+        send_buffer_bytes: config.network.socket_send_buffer_bytes,
+        receive_buffer_bytes: config.network.socket_receive_buffer_bytes,
+    }
+}
+
+pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
+    config.network.queued_max_request_bytes.map_or_else(MemoryBudget::of_machine, MemoryBudget::new)
+}
+
+/// Returns the budget that `barnabas.state.max.bytes` configures.
+pub(super) fn state_budget(config: &BrokerConfig) -> StateBudget {
+    let bytes = config.coordinators.state_max_bytes.unwrap_or_else(|| memory_limit() / 4);
+    StateBudget::new(usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {
+    let connections = &config.connections;
+    let addresses = |(host, limit): &(String, usize)| {
+        let ips: Vec<IpAddr> = match (host.as_str(), 0).to_socket_addrs() {
+            Ok(addresses) => addresses.map(|address| address.ip().to_canonical()).collect(),
+            Err(error) => {
+                tracing::warn!(%host, "max.connections.per.ip.overrides: {error}");
+                Vec::new()
+            }
+        };
+        let limit = *limit;
+        ips.into_iter().map(move |ip| (ip, limit))
+    };
+    ConnectionLimits {
+        max_connections: connections.max_connections,
+        max_per_ip: connections.max_connections_per_ip,
+        per_ip_overrides: connections
+            .max_connections_per_ip_overrides
+            .iter()
+            .flat_map(addresses)
+            .collect(),
+    }
+}
+
+pub fn data_dirs(config: &BrokerConfig) -> DataDirsConfig {
+    DataDirsConfig {
+        log_dirs: config.storage.log_dirs.clone(),
+        metadata_dir: Some(config.controller.metadata_log_dir.clone()),
+        node_id: config.node_id,
+        cluster_id: config.cluster_id.clone(),
+    }
+}
+
+pub(super) fn scrub(config: &BrokerConfig) -> ScrubConfig {
+    ScrubConfig {
+        interval: config.storage.scrub_interval_ms.map(Duration::from_millis),
+        bytes_per_second: config.storage.scrub_bytes_per_second,
+    }
+}
+
+pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
+    let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+    let storage = &config.storage;
+    let default = LogManagerConfig::default();
+    LogManagerConfig {
+        // Where nothing waits to be durable but by flush.messages and flush.ms, files are synced.
+        journal_bytes_max: match config.durability {
+            Durability::PowerLoss => default.journal_bytes_max,
+            Durability::Kafka => None,
+        },
+        default_log_config: config.log.clone(),
+        recovery_threads_per_data_dir: storage.num_recovery_threads_per_data_dir,
+        recovery_point_checkpoint_interval_ms: ms(storage.log_flush_offset_checkpoint_interval_ms),
+        log_start_checkpoint_interval_ms: ms(storage.log_flush_start_offset_checkpoint_interval_ms),
+        high_watermark_checkpoint_interval_ms: ms(config
+            .replication
+            .replica_high_watermark_checkpoint_interval_ms),
+        retention_check_interval_ms: ms(storage.log_retention_check_interval_ms),
+        open_files_max: rlimit::segment_files_max(),
+        producer_id_expiration_ms: config.producers.producer_id_expiration_ms,
+        producer_id_expiration_check_interval_ms: config
+            .producers
+            .producer_id_expiration_check_interval_ms,
+        ..default
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use protocol_codec::Uuid;
+    use protocol_codec::records::{BatchBuilder, ProduceRules, validate_produce};
+    use storage::fs::RealFs;
+    use storage::{Committed, DataDirs, LogManager, Placement, RequiredAcks, TopicPartition};
+
+    use super::*;
+    use crate::net::listener::prepare;
+    use broker_config::Sources;
+
+    fn config(overrides: &[&str]) -> BrokerConfig {
+        let overrides = overrides.iter().map(|o| (*o).to_owned()).collect();
+        BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
+    }
+
+    #[test]
+    fn offsets_are_checkpointed_as_often_as_configured() {
+        let data = tempfile::tempdir().unwrap();
+        let config = config(&[
+            &format!("log.dirs={}", data.path().display()),
+            "log.flush.offset.checkpoint.interval.ms=7",
+            "log.flush.start.offset.checkpoint.interval.ms=9",
+            "replica.high.watermark.checkpoint.interval.ms=8",
+        ]);
+        let dirs = DataDirs::open(&data_dirs(&config), &RealFs).unwrap();
+        let opened = LogManager::open(log_manager(&config), dirs, Arc::new(RealFs), 0, &|_| ());
+        let manager = Arc::new(opened.unwrap().0);
+        manager.tick(0);
+        let (partition, id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
+        let log =
+            manager.get_or_create(&partition, id, config.log.clone(), Placement::Any).unwrap();
+        let mut batch = BatchBuilder::new();
+        batch.append(0, None, Some(b"value"), &[]).unwrap();
+        let batch = validate_produce(&batch.build().unwrap(), &ProduceRules::default(), 0).unwrap();
+        log.become_leader(0);
+        log.set_committed(Committed::Alone);
+        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+        log.flush().unwrap();
+        // High watermarks are kept of logs that others have too.
+        log.set_committed(Committed::UpTo(1));
+        log.delete_records_before(1).unwrap();
+        let written = |now_ms| {
+            manager.tick(now_ms);
+            ["recovery-point", "replication", "log-start"]
+                .map(|name| data.path().join(format!("{name}-offset-checkpoint")).exists())
+        };
+        assert_eq!(
+            [6, 7, 8, 9].map(written),
+            [[false; 3], [true, false, false], [true, true, false], [true; 3]]
+        );
+        assert!(manager.close(1));
+    }
+
+    #[test]
+    fn requests_get_half_of_the_configured_memory_for_large_frames() {
+        let budget = budget(&config(&["queued.max.request.bytes=200000000"]));
+        assert!(budget.try_reserve(100_001_000).is_none());
+        assert!(budget.try_reserve(99_999_000).is_some());
+    }
+
+    #[tokio::test]
+    async fn connections_get_buffers_of_the_configured_size() {
+        let config =
+            config(&["socket.send.buffer.bytes=20000", "socket.receive.buffer.bytes=30000"]);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        prepare(&stream, &net(&config)).unwrap();
+        let socket = socket2::SockRef::from(&stream);
+        // Linux doubles them, for its own needs.
+        assert_eq!(socket.send_buffer_size().unwrap(), 40_000);
+        assert_eq!(socket.recv_buffer_size().unwrap(), 60_000);
+    }
+}

@@ -1,0 +1,184 @@
+//! What the clients observed, and the checks of it against the logs after the cluster has recovered.
+//!
+//! - Every acknowledged value is at its acknowledged offset.
+//! - No value is in a log twice, and the values of each producer are in the order in which it sent them.
+//! - `read_committed` returns all values of a committed transaction and no value of an aborted one. A transaction
+//!   whose commit got no response is visible either completely or not at all.
+//! - Every earlier `read_committed` result is a prefix of the final one, on every replica.
+//!
+//! After a data loss that the ledger permits, only the first check applies to the partition, and the last two
+//! checks are skipped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_coordinator::transaction::state::Decision;
+use storage::Log;
+
+use super::ledger::{Batch, parse, read};
+use super::world::{DATA_PARTITIONS, TRANSACTION_STATE, World, name, registration};
+use crate::replication::Partition;
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) acknowledged: Vec<Acknowledged>,
+    pub(super) transactions: Vec<Transaction>,
+    /// The partition and the values of each `read_committed` read.
+    pub(super) reads: Vec<(usize, Vec<u64>)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Acknowledged {
+    pub(super) partition: usize,
+    pub(super) offset: i64,
+    pub(super) value: u64,
+    pub(super) producer_id: i64,
+    pub(super) is_transactional: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    /// The partition of each value, and the value.
+    pub(super) values: Vec<(usize, u64)>,
+    /// `None` until the producer has sent EndTxn.
+    pub(super) requested: Option<Decision>,
+    /// EndTxn has succeeded.
+    pub(super) is_confirmed: bool,
+}
+
+/// Returns the values that a `read_committed` consumer gets from `log`, from the start to the last stable offset.
+pub(super) fn read_committed(log: &Log) -> Vec<u64> {
+    let (mut values, mut offset) = (Vec::new(), 0);
+    loop {
+        let data = Partition::read(log, offset, 1 << 20, true, true).unwrap();
+        let mut upcoming = data.aborted.iter().peekable();
+        let (mut aborting, start) = (BTreeSet::new(), offset);
+        for batch in parse(data.slices.to_bytes().unwrap()) {
+            while let Some(aborted) =
+                upcoming.next_if(|aborted| aborted.first_offset <= batch.offset)
+            {
+                aborting.insert(aborted.producer_id);
+            }
+            match batch.value {
+                None => drop(aborting.remove(&batch.producer_id)),
+                Some(_) if batch.is_transactional && aborting.contains(&batch.producer_id) => {}
+                Some(value) => values.push(value),
+            }
+            offset = batch.next_offset;
+        }
+        if offset == start {
+            return values;
+        }
+    }
+}
+
+/// Checks that no value is written twice and that each producer's values increase.
+fn check_order(batches: &[Batch]) -> Result<(), String> {
+    let (mut seen, mut last_of_producer) = (BTreeSet::new(), BTreeMap::new());
+    for batch in batches {
+        let Some(value) = batch.value else { continue };
+        if !seen.insert(value) {
+            return Err(format!("has a duplicate of value {value} at offset {}", batch.offset));
+        }
+        // A transaction that is aborted after an error may have its batches in any order.
+        let last = last_of_producer.insert(batch.producer_id, value);
+        if !batch.is_transactional && last > Some(value) {
+            return Err(format!("has value {value} after {last:?} at offset {}", batch.offset));
+        }
+    }
+    Ok(())
+}
+
+impl History {
+    /// Records a new transaction and returns its index.
+    pub(super) fn begin(&mut self, transaction: Transaction) -> usize {
+        self.transactions.push(transaction);
+        self.transactions.len() - 1
+    }
+
+    pub(super) fn committed_transactions(&self) -> usize {
+        let is_committed =
+            |one: &&Transaction| one.is_confirmed && one.requested == Some(Decision::Commit);
+        self.transactions.iter().filter(is_committed).count()
+    }
+
+    /// `visible` has the final `read_committed` result of each data partition.
+    fn check_transactions(&self, visible: &[Vec<u64>]) -> Result<(), String> {
+        for transaction in &self.transactions {
+            let position = |(partition, value): &(usize, u64)| {
+                Some((*partition, visible[*partition].iter().position(|one| one == value)?))
+            };
+            let found: Vec<(usize, usize)> =
+                transaction.values.iter().filter_map(position).collect();
+            let is_ordered = found.is_sorted_by(|a, b| a.0 != b.0 || a.1 < b.1);
+            let is_whole = found.len() == transaction.values.len() && is_ordered;
+            let is_correct = match (transaction.requested, transaction.is_confirmed) {
+                (Some(Decision::Commit), true) => is_whole,
+                (Some(Decision::Commit), false) => is_whole || found.is_empty(),
+                (Some(Decision::Abort) | None, _) => found.is_empty(),
+            };
+            if !is_correct {
+                return Err(format!(
+                    "read_committed returns {} values of {transaction:?}",
+                    found.len()
+                ));
+            }
+        }
+        for (partition, values) in &self.reads {
+            if !visible[*partition].starts_with(values) {
+                let (name, last) = (name(*partition), &visible[*partition]);
+                return Err(format!(
+                    "read_committed of {name} returned {values:?}, and later {last:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    pub(super) fn check_history(&self) -> Result<(), String> {
+        let mut visible = Vec::new();
+        for partition in DATA_PARTITIONS.into_iter().filter(|one| !self.needs_operator(*one)) {
+            let values = self.check_partition(partition);
+            visible.push(values.map_err(|violation| format!("{} {violation}", name(partition)))?);
+        }
+        if self.transactions_are_intact() {
+            self.history.borrow().check_transactions(&visible)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the replicas of a data partition, and returns what `read_committed` gets from them.
+    fn check_partition(&self, partition: usize) -> Result<Vec<u64>, String> {
+        let image = self.controller.image();
+        let replicas = registration(&image, partition).unwrap().replicas.iter();
+        let logs =
+            replicas.map(|node| self.serving(*node as usize).unwrap().log(partition).unwrap());
+        let mut views: Vec<_> =
+            logs.map(|log| (read(&log, 0, log.log_end_offset()), read_committed(&log))).collect();
+        let (batches, visible) = views.pop().unwrap();
+        if views.iter().any(|other| other.0 != batches || other.1 != visible) {
+            return Err("has replicas with different contents".to_owned());
+        }
+        let ledger = self.ledgers[partition].borrow();
+        // A coordinator that has lost its state may give out the same producer epoch twice.
+        let may_reuse_epochs = self.ledgers[TRANSACTION_STATE].borrow().has_lost_data;
+        for one in
+            self.history.borrow().acknowledged.iter().filter(|one| one.partition == partition)
+        {
+            let is_it = |batch: &Batch| {
+                (batch.offset, batch.value, batch.producer_id)
+                    == (one.offset, Some(one.value), one.producer_id)
+            };
+            let is_exempt =
+                ledger.may_lose(one.offset, one.value) || one.is_transactional && may_reuse_epochs;
+            if !batches.iter().any(is_it) && !is_exempt {
+                return Err(format!("has lost {one:?}"));
+            }
+        }
+        if !ledger.has_lost_data {
+            check_order(&batches)?;
+        }
+        Ok(visible)
+    }
+}

@@ -1,0 +1,379 @@
+//! Starting a node: see [`super`] for the order.
+//!
+//! [`start`] does what this node can do alone; [`Node::join`] needs the rest of the cluster and may
+//! wait for it for ever.
+
+pub(super) mod background;
+mod joining;
+mod listeners;
+mod logs;
+mod quorum;
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_client::ToPeers;
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_common::internal_topics::replication_warnings;
+use broker_common::logging;
+use broker_common::logging::LogLevels;
+use broker_common::principal::Principal;
+use broker_config::{BrokerConfig, LiveConfig};
+use broker_security::advice;
+use broker_security::authenticator::Authenticator;
+use broker_security::tls::{NodeTls, TlsError};
+use controller::command::RegisterBroker;
+use controller::image::brokers::BrokerFeature;
+use controller::state::features;
+use controller::{ApiError, ControllerError, QuorumStatus};
+use storage::files::running_marker;
+use storage::fs::{Fs, RealFs};
+use storage::log_manager::OpenError;
+use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use self::joining::RegistrationDeadline;
+use self::listeners::Sockets;
+use self::quorum::Quorum;
+use super::HttpServer;
+use super::follow::Follower;
+use super::gauges::BrokerGauges;
+use super::lifecycle::{Lifecycle, Membership};
+use super::{disk_monitor, settings};
+use crate::auto_topics::AutoTopics;
+use crate::broker::{Broker, Guards, Parts};
+use crate::connection::acceptor::spawn_acceptors;
+use crate::connectivity::Connectivity;
+use crate::group_tasks;
+use crate::import;
+use crate::metrics::Metrics;
+use crate::net::listener::BindError;
+use crate::producer_ids::ProducerIds;
+use crate::quorum::forming::{SAY_INTERVAL, answer_during};
+use crate::quorum::peers::QuorumPeers;
+use crate::quota::Quotas;
+use crate::share::{self, Shares};
+use crate::{connectivity_monitor, isolation};
+
+/// Why a node does not run.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot start the runtime: {0}")]
+    Runtime(io::Error),
+    #[error(transparent)]
+    DataDirs(#[from] DataDirsError),
+    #[error("Apache Kafka's tool has formatted the log directories, and {0}")]
+    Formatted(String),
+    #[error(transparent)]
+    KafkaHasRun(#[from] import::WitnessError),
+    #[error(transparent)]
+    Logs(#[from] OpenError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Controller(#[from] controller::StartError),
+    #[error("the metadata refuses this broker: {0}")]
+    Refused(ApiError),
+    #[error(
+        "this broker could not register with the controller within initial.broker.registration.timeout.ms={}; \
+         check that a majority of the controllers is reachable and that no other node has this node.id",
+        .0.as_millis()
+    )]
+    RegistrationTimeout(Duration),
+    #[error(transparent)]
+    Command(#[from] ControllerError),
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+    #[error("cannot find a random id: {0}")]
+    Random(io::Error),
+    #[error("barnabas.http.listeners: cannot listen on {address}: {error}")]
+    Http { address: String, error: io::Error },
+    #[error("cannot listen for signals: {0}")]
+    Signals(io::Error),
+    /// The node ran and cannot go on.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A node of which everything that is its own has started.
+#[derive(Debug)]
+pub(super) struct Node {
+    pub(super) broker: Arc<Broker>,
+    pub(super) logs: Arc<LogManager>,
+    pub(super) epoch: BrokerEpoch,
+    /// `None`: this node is alone.
+    peers: Option<Arc<QuorumPeers>>,
+    recovery: RecoveryReport,
+    /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
+    pub(super) stopped_epoch: Option<i64>,
+    sockets: Sockets,
+    /// Where the page is.
+    page: Vec<String>,
+    pub(super) accepting: Vec<tokio::task::JoinHandle<()>>,
+    /// From the registration on.
+    pub(super) lifecycle: Option<Lifecycle>,
+    pub(super) scrubber: Option<Scrubber>,
+    /// True once no log directory is left.
+    pub(super) all_offline: watch::Sender<bool>,
+}
+
+/// Starts what a node needs nobody else for.
+#[expect(clippy::too_many_lines, reason = "it puts the parts together, a line each")]
+pub(super) async fn start(
+    config: BrokerConfig,
+    log_levels: LogLevels,
+    guards: Guards,
+    http: HttpServer,
+) -> Result<Node, StartError> {
+    let tls = Arc::new(NodeTls::open(&config)?);
+    let metrics = Arc::new(Metrics::new());
+    let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
+    let to_peers = ToPeers::new(&config.listeners, &tls, &config.sasl);
+    let clock = Clock::new();
+    let fs: Arc<dyn Fs> = Arc::new(RealFs);
+    let locked = logs::lock_dirs(&config, &*fs)?;
+    let mut sockets = Sockets::bind(&config, &tls, &authenticator, &metrics.logins)?;
+    let (answering, authorizer) = (sockets.answering(), &guards.authorizer);
+    let found = Quorum::find(&config, &locked, answering, &to_peers, authorizer, &*fs);
+    let found = RegistrationDeadline::start(&config).limit(found).await?;
+    let cluster_id = found.as_ref().and_then(|quorum| quorum.identity.cluster_id());
+    let data_dirs = logs::format_dirs(locked, cluster_id.map(|id| &**id), &*fs)?;
+    let quorum = found.unwrap_or_else(|| Quorum::alone(&data_dirs));
+    let metadata_dir = data_dirs.metadata_dir.clone();
+    let killed_epoch = running_marker::take(&settings::data_dirs(&config).log_dirs);
+    let stopped_epoch = data_dirs.stopped_broker_epoch();
+    let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
+    let (opened, config) = quorum.answer_during(answering, authorizer, opening).await?;
+    let (logs, recovery) = opened?;
+    let logs = Arc::new(logs);
+    let is_undamaged = recovery.failed.is_empty() && !recovery.may_miss_logs;
+    let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_undamaged));
+
+    let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
+    let outgoing = to_peers.clone();
+    config.subscribe(Box::new(move |_, new| outgoing.follow(&new.sasl)));
+    let epoch = BrokerEpoch::default();
+    let replicas = background::replica_manager(&config, &epoch, clock, &logs, &recovery);
+    let (groups, transactions, shares) = background::coordinators(&config, &replicas, clock);
+    let quotas = Arc::new(Quotas::new(clock, &config.load()));
+    let connectivity = Arc::new(Connectivity::new(&config.load()));
+    let follower = Follower {
+        connectivity: connectivity.clone(),
+        node_id,
+        config: config.clone(),
+        replicas: replicas.clone(),
+        groups: groups.clone(),
+        transactions: transactions.clone(),
+        shares: shares.clone(),
+        identity: quorum.identity.clone(),
+        authorizer: guards.authorizer.clone(),
+        authenticator: authenticator.clone(),
+        quotas: quotas.clone(),
+        clock,
+    };
+    let follow = Box::new(move |delta: &_, image: &_| follower.follow(delta, image));
+    let controller = quorum.start_controller(&metadata_dir, &config, follow)?;
+    let broker = Arc::new(Broker::new(Parts {
+        node_id,
+        epoch: epoch.clone(),
+        identity: quorum.identity.clone(),
+        net: Arc::new(listeners::net_context(&config)),
+        clock,
+        auto_topics: Arc::new(AutoTopics::new(controller.clone(), config.clone())),
+        producer_ids: ProducerIds::new(node_id, controller.clone(), epoch.clone()),
+        config,
+        controller,
+        connectivity,
+        replicas,
+        groups,
+        transactions,
+        shares,
+        log_levels,
+        authenticator,
+        metrics,
+        tls,
+        to_peers,
+        quotas,
+        guards,
+    }));
+    background::follow_certificates(&broker);
+    broker.metrics().register(Arc::new(BrokerGauges::new(&broker)));
+    let page = http(broker.clone()).await?;
+    quorum.watch(&broker);
+    Ok(Node {
+        accepting: sockets.serve_quorum(&broker),
+        broker,
+        logs,
+        epoch,
+        peers: quorum.peers(),
+        recovery,
+        stopped_epoch,
+        sockets,
+        page,
+        lifecycle: None,
+        scrubber: None,
+        all_offline: watch::Sender::new(false),
+    })
+}
+
+impl Node {
+    /// Waits until this node knows what the cluster knows, registers its broker and serves clients.
+    /// A node whose join is given up is stopped like any other.
+    pub(super) async fn join(&mut self, started: Instant) -> Result<(), StartError> {
+        // The timeout starts again here, so that log recovery does not count against it.
+        let deadline = RegistrationDeadline::start(&self.broker.config());
+        self.alive(deadline.limit(self.wait_for_quorum())).await?;
+        if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
+            tokio::spawn(joining::join_voters(self.broker.controller().clone()));
+        }
+        self.advise();
+        if self.broker.config().roles.is_broker() {
+            self.begin_to_serve(deadline).await?;
+        } else {
+            background::follow_settings(&self.broker, &self.logs);
+        }
+        logging::announce_ready(self.broker.node_id());
+        listeners::say_ready(&self.broker, &self.recovery, &self.page, started);
+        Ok(())
+    }
+
+    /// Logs the warnings that depend on the metadata: about security settings and internal topics.
+    fn advise(&self) {
+        let (config, image) = (self.broker.config(), self.broker.image());
+        for line in advice::advice(&config, self.broker.tls(), &image.scram) {
+            tracing::warn!("{line}");
+        }
+        let replicas = |topic: &str| {
+            image.topics.by_name(topic)?.partitions().map(|one| one.replicas.len()).min()
+        };
+        for line in replication_warnings(image.brokers.iter().count(), replicas) {
+            tracing::warn!("{line}");
+        }
+    }
+
+    /// Registers the broker and lets clients in.
+    async fn begin_to_serve(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
+        let (broker, logs) = (&self.broker, &self.logs);
+        logs::report_strays(logs, broker);
+        // Only now the settings of topics are known, by which logs are cleaned and deleted.
+        background::follow_settings(broker, logs);
+        background::start_cleaner(broker, logs)?;
+        background::start_ticking(logs, broker.clock(), self.all_offline.clone())?;
+        let scrub = settings::scrub(&broker.config());
+        self.scrubber = Some(Scrubber::start(logs, scrub).map_err(StartError::Thread)?);
+
+        let membership = self.membership()?;
+        disk_monitor::start(broker, membership.beat_now.clone()).map_err(StartError::Thread)?;
+        // This may wait for an active controller, or for another node to be found dead.
+        let limit = broker.config().peers.registration_timeout;
+        self.alive(deadline.limit(membership.register_first(limit))).await?;
+        logs::mark_running(&self.broker.config(), self.epoch.get());
+        background::report_logs(&self.broker, self.epoch.clone());
+        // Other brokers send clients here as soon as this one is unfenced: those wait a moment.
+        let opened = self.sockets.open()?;
+        self.lifecycle = Some(Lifecycle::begin(membership).await?);
+        // Only now: before, the metadata may name this broker as the leader that it was.
+        tokio::spawn(self.broker.groups().clone().run());
+        tokio::spawn(self.broker.transactions().clone().run());
+        tokio::spawn(crate::transaction::markers::run(self.broker.transaction_context().clone()));
+        let shares = self.broker.share_context();
+        tokio::spawn(group_tasks::run(shares.clone(), self.broker.authorizer().clone()));
+        tokio::spawn(self.broker.shares().coordinator().clone().run());
+        tokio::spawn(Shares::run(shares.clone(), background::local_producer(&self.broker)));
+        tokio::spawn(share::compaction::turn_on(shares.clone()));
+        background::report_directories(&self.broker, self.epoch.clone());
+        background::reserve_producer_ids(&self.broker);
+        background::replicate(&self.broker, &self.epoch);
+        tokio::spawn(connectivity_monitor::run(self.broker.node().clone()));
+        tokio::spawn(isolation::run(self.broker.clone()));
+        tokio::spawn(background::expire_delegation_tokens(self.broker.clone()));
+        self.accepting
+            .extend(opened.into_iter().flat_map(|one| spawn_acceptors(one, &self.broker)));
+        logging::announce_unfenced(self.broker.node_id());
+        Ok(())
+    }
+
+    /// Waits for others, while whoever connects hears that this node lives and serves nothing yet.
+    async fn alive<T>(&self, waiting: impl Future<Output = T>) -> T {
+        let (identity, authorizer) = (self.broker.identity(), self.broker.authorizer());
+        answer_during(self.sockets.answering(), identity, authorizer, waiting).await
+    }
+
+    /// Waits until this node knows what its quorum knows, and says for whom it waits.
+    async fn wait_for_quorum(&self) -> Result<(), StartError> {
+        let controller = self.broker.controller();
+        loop {
+            if let Ok(ready) = timeout(SAY_INTERVAL, controller.ready()).await {
+                ready?;
+                return Ok(());
+            }
+            let missing = self.peers.as_ref().and_then(|peers| peers.missing());
+            let why = missing.unwrap_or_else(|| {
+                let unknown = advice::unknown_here(&self.broker.config(), self.broker.tls());
+                why_not_current(&controller.quorum_status(), unknown.as_ref())
+            });
+            tracing::info!("The metadata is not up to date yet, {why}");
+        }
+    }
+
+    fn membership(&self) -> Result<Membership, StartError> {
+        let (controller, config) = (self.broker.controller(), self.broker.config());
+        let broker_id = self.broker.node_id();
+        let registration = RegisterBroker {
+            broker_id,
+            cluster_id: self.broker.identity().cluster_id().cloned(),
+            incarnation_id: storage::random_id::random_uuid().map_err(StartError::Random)?,
+            endpoints: self.sockets.endpoints.clone(),
+            features: supported_features(),
+            rack: config.rack.as_deref().map(Into::into),
+            log_dirs: self.logs.online_directory_ids(),
+            // The partition logs of a restored node are as old as its metadata.
+            previous_broker_epoch: self.stopped_epoch.filter(|_| !controller.was_restored()),
+            replaces_epoch: None,
+        };
+        let heartbeat_ms = config.controller.broker_heartbeat_interval_ms;
+        Ok(Membership {
+            controller: controller.clone(),
+            registration,
+            epoch: self.epoch.clone(),
+            logs: self.logs.clone(),
+            beat_now: Arc::default(),
+            connectivity: self.broker.connectivity().clone(),
+            heartbeat_interval: Duration::from_millis(heartbeat_ms),
+        })
+    }
+}
+
+/// What a node waits for that reaches everybody it knows of. `unknown` is what nodes log in as, if this one does not
+/// listen to them.
+fn why_not_current(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
+    let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.node_id).collect();
+    match (quorum.leader, unknown) {
+        (Some(leader), _) => format!("node {leader} leads and has not sent everything"),
+        (None, _) if voters.is_empty() => {
+            "no member of the cluster has taken this node in".to_owned()
+        }
+        (None, Some(unknown)) => format!(
+            "this node does not listen to the others: what the nodes log in as belongs into super.users of \
+             each, and here {unknown} is not in it"
+        ),
+        (None, None) => format!(
+            "no majority of the voters {voters:?} has elected a leader: are they all listed and \
+             running, and do they have their data?"
+        ),
+    }
+}
+
+fn supported_features() -> Vec<BrokerFeature> {
+    let feature = |feature: &features::SupportedFeature| BrokerFeature {
+        name: feature.name.into(),
+        min_supported: feature.min,
+        max_supported: feature.max,
+    };
+    features::SUPPORTED.iter().map(feature).collect()
+}

@@ -1,0 +1,230 @@
+//! What runs beside the requests, and follows dynamic changes of its settings.
+
+use std::sync::Arc;
+use std::thread;
+
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::internal_topics::SHARE_STATE_TOPIC;
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use broker_config::{BrokerConfig, LiveConfig};
+use broker_coordinator::group::{GroupConfig, GroupCoordinator};
+use broker_coordinator::runtime::{CoordinatorClock, Now};
+use broker_coordinator::share::coordinator::{ShareCoordinator, ShareCoordinatorConfig};
+use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
+use broker_security::tls::NodeTls;
+use controller::Command;
+use storage::{CleanerClock, LogManager, RecoveryReport, TickReport};
+use tokio::sync::watch;
+
+use super::super::settings;
+use super::StartError;
+use crate::broker::Broker;
+use crate::handlers::produce::handle_internal;
+use crate::replication::ReplicaManager;
+use crate::replication::coordinator_log::ReplicaLog;
+use crate::replication::isr_changes::IsrChanges;
+use crate::replication::partition::{IsrCounters, Shared};
+use crate::share::Shares;
+use crate::share::produce::LocalProducer;
+
+pub(in crate::run) fn replica_manager(
+    config: &LiveConfig,
+    epoch: &BrokerEpoch,
+    clock: Clock,
+    logs: &Arc<LogManager>,
+    recovery: &RecoveryReport,
+) -> Arc<ReplicaManager> {
+    let config = config.load();
+    let shared = Shared {
+        node_id: config.node_id,
+        epoch: epoch.clone(),
+        clock,
+        lag_time_max_ms: config.replication.replica_lag_time_max_ms,
+        isr_changes: IsrChanges::default(),
+        isr_counters: IsrCounters::default(),
+    };
+    Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
+}
+
+/// Those of groups, of transactions and of share groups.
+pub(super) fn coordinators(
+    config: &Arc<LiveConfig>,
+    replicas: &Arc<ReplicaManager>,
+    clock: Clock,
+) -> (GroupCoordinator, TransactionCoordinator, Arc<Shares>) {
+    let log = |topic| Arc::new(ReplicaLog::new(topic, replicas.clone(), config.clone(), clock));
+    let now: CoordinatorClock =
+        Arc::new(move || Now { ms: clock.monotonic_ms(), wall_ms: clock.wall_ms() });
+    let budget = Arc::new(settings::state_budget(&config.load()));
+    let groups = GroupConfig { budget: Arc::clone(&budget), ..GroupConfig::new(&config.load()) };
+    let transactions = TransactionConfig { budget, ..TransactionConfig::new(&config.load()) };
+    let shares = ShareCoordinatorConfig::new(&config.load());
+    let shares = ShareCoordinator::new(shares, log(SHARE_STATE_TOPIC), now.clone());
+    (
+        GroupCoordinator::new(groups, log(OFFSETS_TOPIC), now.clone()),
+        TransactionCoordinator::new(transactions, log(TRANSACTION_STATE_TOPIC), now),
+        Arc::new(Shares::new(shares, config.clone(), clock)),
+    )
+}
+
+/// Has the controller told, from now on, in which directory each replica lies.
+pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
+    let (broker, controller) = (broker.clone(), broker.controller().clone());
+    tokio::spawn(async move {
+        broker.replicas().assignments().run(controller, broker.node_id(), epoch).await;
+    });
+}
+
+/// Starts the task that reports the logs of leaderless partitions to the controller.
+pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
+    let broker = broker.clone();
+    tokio::spawn(async move {
+        let (replicas, controller) = (broker.replicas(), broker.controller());
+        replicas.log_reporter().run(replicas, controller, broker.node_id(), epoch).await;
+    });
+}
+
+/// Has ids for new producers ready from now on.
+pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
+    let broker = broker.clone();
+    tokio::spawn(async move { broker.producer_ids().keep_reserve().await });
+}
+
+/// Follows other brokers from now on, and looks after those that follow this one.
+pub(super) fn replicate(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
+    let (asking, controller, own) = (broker.clone(), broker.controller().clone(), epoch.clone());
+    tokio::spawn(async move {
+        asking.replicas().isr_changes().run(controller, asking.node_id(), own).await;
+    });
+    let watching = broker.clone();
+    tokio::spawn(async move { watching.replicas().watch_followers().await });
+    let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
+    tokio::spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
+}
+
+/// Has the listeners follow changes of their keys and certificates: of the settings at once, and of files soon.
+pub(super) fn follow_certificates(broker: &Arc<Broker>) {
+    let (tls, config) = (broker.tls(), broker.live_config());
+    let following = Arc::downgrade(tls);
+    config.subscribe(Box::new(move |_, new| {
+        if let Some(tls) = following.upgrade() {
+            tls.renew(new);
+        }
+    }));
+    tokio::spawn(NodeTls::watch(Arc::downgrade(tls), Arc::downgrade(config), broker.clock()));
+}
+
+/// Removes delegation tokens whose time is over, from time to time.
+pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
+    loop {
+        let interval = broker.config().sasl.delegation_tokens.check_interval;
+        tokio::time::sleep(interval).await;
+        let now_ms = broker.clock().wall_ms();
+        if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
+            && let Err(error) = broker.controller().submit(Command::RemoveExpiredTokens).await
+        {
+            tracing::warn!("Delegation tokens that have expired are not removed yet: {error}");
+        }
+    }
+}
+
+/// Has the network and the logs follow dynamic changes of their settings.
+pub(super) fn follow_settings(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
+    let producers = |config: &BrokerConfig| config.producers.producer_id_expiration_ms;
+    // The logs were opened before the metadata could be read.
+    logs.set_producer_id_expiration_ms(producers(&broker.config()));
+    let fetchers = |config: &BrokerConfig| config.replication.num_replica_fetchers;
+    broker.replicas().set_fetchers(fetchers(&broker.config()));
+    follow_connections(broker, &broker.config());
+    let (weak, logs) = (Arc::downgrade(broker), Arc::downgrade(logs));
+    broker.live_config().subscribe(Box::new(move |old, new| {
+        if let Some(logs) = logs.upgrade() {
+            logs.set_producer_id_expiration_ms(producers(new));
+        }
+        let Some(broker) = weak.upgrade() else { return };
+        if fetchers(old) != fetchers(new) {
+            broker.replicas().set_fetchers(fetchers(new));
+        }
+        if old.connections != new.connections || old.network != new.network {
+            follow_connections(&broker, new);
+        }
+    }));
+}
+
+fn follow_connections(broker: &Broker, config: &BrokerConfig) {
+    broker.net().set_settings(settings::net(config));
+    broker.net().open_connections.set_limits(settings::connection_limits(config));
+    broker.quotas().connections.configure(config.connections.rates.clone());
+}
+
+/// The broker's clock, for the cleaners.
+struct CleanerTime(Clock);
+
+impl CleanerClock for CleanerTime {
+    fn wall_ms(&self) -> i64 {
+        self.0.wall_ms()
+    }
+
+    fn monotonic_ms(&self) -> i64 {
+        self.0.monotonic_ms()
+    }
+}
+
+/// Starts compaction, and has it follow dynamic changes of its settings.
+pub(super) fn start_cleaner(
+    broker: &Arc<Broker>,
+    logs: &Arc<LogManager>,
+) -> Result<(), StartError> {
+    let clock: Arc<dyn CleanerClock> = Arc::new(CleanerTime(broker.clock()));
+    let config = Arc::clone(broker.live_config());
+    let settings = move || config.load().storage.cleaner.clone();
+    logs.start_cleaner(settings(), Arc::clone(&clock)).map_err(StartError::Thread)?;
+    let logs = Arc::downgrade(logs);
+    let settings = Arc::new(settings);
+    broker.live_config().subscribe(Box::new(move |old, new| {
+        if old.storage.cleaner == new.storage.cleaner {
+            return;
+        }
+        let (logs, clock, settings) = (logs.clone(), Arc::clone(&clock), Arc::clone(&settings));
+        // It waits for the threads, and the metadata must not wait for it.
+        let followed =
+            thread::Builder::new().name("log-cleaner-settings".to_owned()).spawn(move || {
+                let Some(logs) = logs.upgrade() else { return };
+                if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
+                    tracing::error!(%error, "Cannot start the log cleaner with its new settings");
+                }
+            });
+        if let Err(error) = followed {
+            tracing::error!(%error, "Cannot give the log cleaner its new settings");
+        }
+    }));
+    Ok(())
+}
+
+/// Starts retention and checkpoints. `all_offline` becomes true once no log directory is left.
+pub(super) fn start_ticking(
+    logs: &Arc<LogManager>,
+    clock: Clock,
+    all_offline: watch::Sender<bool>,
+) -> Result<(), StartError> {
+    let on_report = move |report: TickReport| {
+        for (dir, reason) in &report.newly_offline {
+            tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");
+        }
+        if report.all_offline {
+            all_offline.send_replace(true);
+        }
+    };
+    logs.start_ticking(move || clock.wall_ms(), on_report).map_err(StartError::Thread)
+}
+
+/// Returns a function that passes the broker's own Produce requests to its handler.
+pub(super) fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
+    let broker = broker.clone();
+    Arc::new(move |version, request| {
+        let broker = broker.clone();
+        Box::pin(async move { handle_internal(&broker, version, request).await })
+    })
+}

@@ -1,0 +1,175 @@
+//! The sockets of a starting node.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use broker_config::{BrokerConfig, Endpoint, LiveConfig, SecurityProtocol};
+use broker_security::authenticator::Authenticator;
+use broker_security::context::ListenerKind;
+use broker_security::metrics::LoginMetrics;
+use broker_security::tls::NodeTls;
+use controller::image::brokers::BrokerEndpoint;
+use storage::RecoveryReport;
+use tokio::task::JoinHandle;
+
+use super::super::settings;
+use crate::broker::Broker;
+use crate::connection::acceptor::spawn_acceptors;
+use crate::net::NetContext;
+use crate::net::listener::{BoundListener, Listener};
+use crate::net::open_connections::OpenConnections;
+use crate::run::StartError;
+
+/// The sockets of a node that does not serve yet.
+#[derive(Debug)]
+pub(super) struct Sockets {
+    /// Where clients find this broker.
+    pub(super) endpoints: Vec<BrokerEndpoint>,
+    /// For clients, who are refused until this node serves.
+    refusing: Vec<BoundListener>,
+    /// The same of a broker that is no controller: it says there that it lives.
+    waiting: Vec<Listener>,
+    of_quorum: Vec<Listener>,
+    authenticator: Arc<Authenticator>,
+    logins: Arc<LoginMetrics>,
+}
+
+impl Sockets {
+    pub(super) fn bind(
+        config: &BrokerConfig,
+        tls: &NodeTls,
+        authenticator: &Arc<Authenticator>,
+        logins: &Arc<LoginMetrics>,
+    ) -> Result<Self, StartError> {
+        let mut refusing = bind_all(config, tls, ListenerKind::Broker, &config.listeners.bound)?;
+        let endpoints = endpoints(config, &refusing);
+        let mut waiting = Vec::new();
+        if !config.roles.is_controller() {
+            waiting = open(std::mem::take(&mut refusing), authenticator, logins)?;
+        }
+        let controller = &config.listeners.controller;
+        let of_quorum = bind_all(config, tls, ListenerKind::Controller, controller)?;
+        let of_quorum = open(of_quorum, authenticator, logins)?;
+        let (authenticator, logins) = (authenticator.clone(), logins.clone());
+        Ok(Self { endpoints, refusing, waiting, of_quorum, authenticator, logins })
+    }
+
+    /// Where this node says that it lives before it serves.
+    pub(super) fn answering(&self) -> &[Listener] {
+        if self.waiting.is_empty() { &self.of_quorum } else { &self.waiting }
+    }
+
+    /// Lets the other nodes of the quorum in.
+    pub(super) fn serve_quorum(&mut self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
+        std::mem::take(&mut self.of_quorum)
+            .into_iter()
+            .flat_map(|one| spawn_acceptors(one, broker))
+            .collect()
+    }
+
+    /// Lets clients connect from now on; they wait until the listeners are served.
+    pub(super) fn open(&mut self) -> Result<Vec<Listener>, StartError> {
+        let mut opened = std::mem::take(&mut self.waiting);
+        let refusing = std::mem::take(&mut self.refusing);
+        opened.extend(open(refusing, &self.authenticator, &self.logins)?);
+        Ok(opened)
+    }
+}
+
+fn open(
+    bound: Vec<BoundListener>,
+    authenticator: &Arc<Authenticator>,
+    logins: &Arc<LoginMetrics>,
+) -> Result<Vec<Listener>, StartError> {
+    Ok(bound.into_iter().map(|one| one.open(authenticator, logins)).collect::<Result<_, _>>()?)
+}
+
+fn bind_all(
+    config: &BrokerConfig,
+    tls: &NodeTls,
+    kind: ListenerKind,
+    endpoints: &[Endpoint],
+) -> Result<Vec<BoundListener>, StartError> {
+    let backlog = config.network.socket_listen_backlog_size;
+    let mut listeners = Vec::new();
+    for endpoint in endpoints {
+        let protocol = config.listeners.protocol(&endpoint.name);
+        let tls = tls.server(&endpoint.name).cloned();
+        let listener = BoundListener::bind(kind, protocol, tls, endpoint, backlog)?;
+        let is_local = listener.addresses().iter().all(|address| address.ip().is_loopback());
+        if !is_local && protocol == SecurityProtocol::Plaintext {
+            let danger = match kind {
+                ListenerKind::Controller => "change all metadata and end this node",
+                ListenerKind::Broker => "read and write everything",
+            };
+            tracing::warn!(
+                listener = %endpoint,
+                "This listener is PLAINTEXT and open to other machines: anybody who reaches it can \
+                 {danger}"
+            );
+        }
+        listeners.push(listener);
+    }
+    Ok(listeners)
+}
+
+fn endpoints(config: &BrokerConfig, listeners: &[BoundListener]) -> Vec<BrokerEndpoint> {
+    let port = |name: &str| listeners.iter().find(|l| *l.info.name == *name).map(|l| l.port);
+    let advertised = config.listeners.advertised_as_bound(port);
+    let endpoint = |endpoint: Endpoint| BrokerEndpoint {
+        security_protocol: config.listeners.protocol(&endpoint.name).code(),
+        name: endpoint.name.into(),
+        host: endpoint.host.into(),
+        port: endpoint.port,
+    };
+    advertised.into_iter().map(endpoint).collect()
+}
+
+pub(super) fn net_context(config: &LiveConfig) -> NetContext {
+    let config = config.load();
+    let open_connections = OpenConnections::new(settings::connection_limits(&config));
+    NetContext::new(settings::net(&config), settings::budget(&config), open_connections)
+}
+
+/// The last line of a start.
+pub(super) fn say_ready(
+    broker: &Broker,
+    report: &RecoveryReport,
+    page: &[String],
+    started: Instant,
+) {
+    let config = broker.config();
+    let took = started.elapsed().as_millis();
+    if !config.roles.is_broker() {
+        let listeners: Vec<String> =
+            config.listeners.controller.iter().map(ToString::to_string).collect();
+        let dir = config.controller.metadata_log_dir.display();
+        let listeners = listeners.join(", ");
+        tracing::info!("Ready in {took} ms: a controller on {listeners}, metadata in {dir}");
+        return;
+    }
+    let image = broker.image();
+    let registered = image.brokers.get(broker.node_id());
+    let endpoints = registered.map_or(&[][..], |registered| &registered.endpoints);
+    let at = |e: &BrokerEndpoint| format!("{}:{}", e.host, e.port);
+    let addresses: Vec<String> = endpoints.iter().map(at).collect();
+    let dirs: Vec<String> =
+        config.storage.log_dirs.iter().map(|dir| dir.display().to_string()).collect();
+    let bootstrap = addresses.first().cloned().unwrap_or_default();
+    let is_open =
+        |e: &BrokerEndpoint| config.listeners.protocol(&e.name) == SecurityProtocol::Plaintext;
+    let access = match endpoints.first() {
+        Some(first) if !is_open(first) => " --command-config client.properties",
+        _ => "",
+    };
+    tracing::info!(
+        "Ready in {took} ms: listening on {}, data in {} ({} logs). Try: \
+         echo hello | barnabas produce greetings -b {bootstrap}{access}",
+        addresses.join(", "),
+        dirs.join(", "),
+        report.logs,
+    );
+    if let Some(address) = page.first() {
+        tracing::info!("In a browser: {address}");
+    }
+}

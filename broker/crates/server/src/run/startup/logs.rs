@@ -1,0 +1,115 @@
+//! The log directories of a starting node: locked, formatted, recovered.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_common::clock::Clock;
+use broker_config::BrokerConfig;
+use storage::files::running_marker;
+use storage::fs::Fs;
+use storage::{DataDirs, LockedDirs, LogManager, MetadataHome, RecoveryReport, TopicPartition};
+
+use super::super::settings;
+use super::StartError;
+use crate::broker::Broker;
+use crate::import;
+
+/// How often a start says how far its recovery has come.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
+    let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
+    Ok(LockedDirs::lock(&settings::data_dirs(config), home, fs)?)
+}
+
+fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataHome, String> {
+    let source = import::Source::of(config);
+    if !config.roles.is_controller() {
+        return Ok(MetadataHome::Elsewhere);
+    }
+    if config.controller.quorum.is_empty() {
+        import::take_over_formatted(fs, source)?;
+        return Ok(MetadataHome::Here);
+    }
+    // Each node of a cluster was formatted by itself. Who took that over alone would be a cluster of his
+    // own, beside the others' with the same id.
+    let is_new = import::is_newly_formatted(fs, &source)?;
+    // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
+    let needs_import = !is_new && import::is_pending(fs, &config.controller.metadata_log_dir);
+    Ok(if needs_import { MetadataHome::Here } else { MetadataHome::Elsewhere })
+}
+
+/// Formats what is new, for the cluster that this node has found if it had to look for one.
+pub(super) fn format_dirs(
+    locked: LockedDirs,
+    cluster_id: Option<&str>,
+    fs: &dyn Fs,
+) -> Result<DataDirs, StartError> {
+    let data_dirs = locked.format(cluster_id.map(str::to_owned), fs)?;
+    import::kafka_has_not_run_since(fs, &data_dirs.metadata_dir)?;
+    Ok(data_dirs)
+}
+
+pub(super) fn open_logs(
+    config: &BrokerConfig,
+    data_dirs: DataDirs,
+    fs: Arc<dyn Fs>,
+    clock: Clock,
+) -> Result<(LogManager, RecoveryReport), StartError> {
+    let now_ms = clock.wall_ms();
+    let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
+    let said = parking_lot::Mutex::new(Instant::now());
+    let opened =
+        LogManager::open(settings::log_manager(config), data_dirs, fs, now_ms, &|progress| {
+            let mut said = said.lock();
+            let is_last = progress.done == progress.total;
+            if progress.recovering && (is_last || said.elapsed() >= PROGRESS_INTERVAL) {
+                *said = Instant::now();
+                tracing::info!(
+                    partition = %progress.partition, dir = %progress.dir.display(),
+                    "Recovered log {} of {}", progress.done, progress.total
+                );
+            }
+        });
+    let (logs, report) = opened?;
+    for (dir, reason) in &report.offline {
+        tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");
+    }
+    for (partition, failed) in &report.failed {
+        tracing::error!(%partition, path = %failed.path.display(), "Log is offline: {}", failed.reason);
+    }
+    for folder in &report.unknown_folders {
+        tracing::warn!(path = %folder.display(), "This folder is no partition's and is left alone");
+    }
+    Ok((logs, report))
+}
+
+/// Writes the markers that let the next process skip unclean recovery if this one is killed. A controller without
+/// a controller listener is a single node and has no other replicas to compare logs with.
+pub(super) fn mark_running(config: &BrokerConfig, broker_epoch: i64) {
+    if config.roles.is_controller() && config.listeners.controller.is_empty() {
+        return;
+    }
+    for dir in settings::data_dirs(config).log_dirs {
+        if let Err(error) = running_marker::write(&dir, broker_epoch) {
+            tracing::debug!(dir = %dir.display(), %error, "Failed to write the running marker");
+        }
+    }
+}
+
+/// Warns about logs of topics that the metadata neither has nor records as deleted: the metadata may be stale or
+/// foreign. Replicas that were moved to other brokers are deleted once this one serves.
+pub(super) fn report_strays(logs: &LogManager, broker: &Broker) {
+    let image = broker.image();
+    let is_known = |partition: &TopicPartition, id: Option<protocol_codec::Uuid>| {
+        let topic = image.topics.by_name(&partition.topic);
+        let topic = topic.filter(|topic| id.is_none_or(|id| id == topic.id));
+        topic.is_some_and(|topic| topic.partition(partition.partition).is_some())
+    };
+    for stray in logs.strays(is_known) {
+        tracing::warn!(
+            partition = %stray.partition, path = %stray.path.display(),
+            "This log belongs to no topic that the cluster knows: it is kept and not served"
+        );
+    }
+}

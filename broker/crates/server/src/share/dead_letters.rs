@@ -1,0 +1,324 @@
+//! Dead letters (KIP-1191): what a share group has given up is written to its dead-letter topic, one record for
+//! each, with where it came from; the record itself only if the group's settings say so.
+//!
+//! The broker writes the records with its own authority. The topic must therefore opt in and have the configured
+//! prefix, and the principal that configures it needs `Write` on it (`handlers/alter_configs.rs`).
+//!
+//! Each range of records has its own task. A waiting task holds no record data; see [`CopyLimits`].
+
+mod batch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::{blocking, watchdog};
+use broker_coordinator::share::partition::GivenUp;
+use bytes::Bytes;
+use controller::command::{Command, CreateTopics, NewTopic};
+use controller::image::configs::ConfigResource;
+use protocol_codec::messages::produce;
+use protocol_codec::wire::Records;
+use protocol_codec::{ErrorCode, StrBytes};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep};
+
+use self::batch::{DeadLetterBatch, Format, Omission};
+use super::leader::ShareLeader;
+use super::persister::PATIENCE;
+use super::produce::{LocalProducer, produce_to_leader};
+use crate::share::context::ShareContext;
+
+/// The topic's own word that groups may write to it.
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+/// Dead letters that are written together.
+const TOGETHER: i64 = 100;
+
+/// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
+const BATCH_BYTES_MAX: u32 = 64 << 20;
+
+/// The total size of the batches that are being built or written.
+const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
+
+/// Before a letter is tried again: the first pause ...
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// ... which doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
+#[derive(Debug)]
+pub struct CopyLimits {
+    /// Allows one task at a time to read and decompress source batches.
+    copying: Semaphore,
+    in_flight_bytes: Semaphore,
+}
+
+impl Default for CopyLimits {
+    fn default() -> Self {
+        Self { copying: Semaphore::new(1), in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX) }
+    }
+}
+
+/// The partition of a dead-letter topic that receives the records of one source partition.
+struct Destination {
+    index: i32,
+    leader: i32,
+    is_compacted: bool,
+    batch_bytes_max: u32,
+}
+
+/// The outcome of one successful write.
+struct Written {
+    /// The source offset of the last record.
+    last: i64,
+    omitted: Vec<(i64, Omission)>,
+}
+
+/// What a letter has of its record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Content {
+    WithCopy,
+    /// The group wants no copies, or this one is more than the topic takes.
+    HeadersOnly,
+}
+
+/// Why there is no dead letter.
+#[derive(Debug, thiserror::Error)]
+enum Lost {
+    #[error("no dead-letter topic is configured")]
+    NoTopic,
+    #[error("{topic} does not begin with {prefix} (errors.deadletterqueue.topic.name.prefix)")]
+    Prefix { topic: String, prefix: String },
+    #[error("{0} begins with __, as only internal topics do")]
+    Internal(String),
+    #[error("{0} does not exist, and errors.deadletterqueue.auto.create.topics.enable is false")]
+    Missing(String),
+    #[error("{0} is not for dead letters: its errors.deadletterqueue.group.enable is false")]
+    NotEnabled(String),
+    #[error("it cannot be written: {0}")]
+    Refused(ErrorCode),
+    #[error("the partition is led by another one, who writes it")]
+    Deposed,
+}
+
+/// Writes dead letters. The records stay open for as long as their topic is away, and are done with when it has them
+/// or will never take them.
+pub async fn bury(
+    context: &ShareContext,
+    local: &LocalProducer,
+    leader: &Arc<ShareLeader>,
+    given_up: &GivenUp,
+) {
+    let (mut first, mut together) = (given_up.first, TOGETHER);
+    let source = leader.partition.topic_partition();
+    while first <= given_up.last {
+        let last = given_up.last.min(first + together - 1);
+        let part = GivenUp { first, last, ..*given_up };
+        let mut buried = bury_some(context, local, leader, &part, Content::WithCopy).await;
+        if let Err(Lost::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) =
+            buried
+        {
+            if first < last {
+                together = (last - first + 1) / 2;
+                continue;
+            }
+            buried = bury_some(context, local, leader, &part, Content::HeadersOnly).await;
+            if let Ok(written) = &mut buried {
+                written.omitted.push((first, Omission::RecordTooLarge));
+            }
+        }
+        match buried {
+            Ok(Written { last, omitted }) => {
+                context.shares.lost().buried(&leader.key.group, &source.topic, last - first + 1);
+                report_omitted(context, leader, &omitted);
+                first = last + 1;
+            }
+            Err(Lost::Deposed) => return,
+            Err(lost) => {
+                tracing::error!(
+                    group = %leader.key.group, partition = %source, first, last = given_up.last,
+                    "Records are given up without a dead letter: {lost}"
+                );
+                break;
+            }
+        }
+    }
+    leader.buried(given_up);
+}
+
+fn report_omitted(context: &ShareContext, leader: &ShareLeader, omitted: &[(i64, Omission)]) {
+    let Some((offset, omission)) = omitted.first() else { return };
+    let (group, partition) = (&leader.key.group, leader.partition.topic_partition());
+    context.shares.lost().omitted(group, &partition.topic, omitted.len());
+    tracing::warn!(
+        %group, %partition, offset, records = omitted.len(),
+        "Wrote dead-letter records without a copy of the source record: {omission}"
+    );
+}
+
+async fn bury_some(
+    context: &ShareContext,
+    local: &LocalProducer,
+    leader: &Arc<ShareLeader>,
+    given_up: &GivenUp,
+    content: Content,
+) -> Result<Written, Lost> {
+    let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
+    while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
+        // An operator may name another topic meanwhile, or none.
+        let group = leader.group.load_full();
+        let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
+        let copies = group.copies_dead_letters && content == Content::WithCopy;
+        let error = match write(context, local, leader, topic, *given_up, copies).await {
+            Err(Lost::Refused(error)) if error.is_retriable() => error,
+            done => return done,
+        };
+        if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
+            tracing::warn!(
+                group = %leader.key.group, partition = %leader.partition.topic_partition(), first = given_up.first,
+                "Records wait for their dead letters: {topic} says {error}. `barnabas doctor` says why; \
+                 without the group's errors.deadletterqueue.topic.name they would get none"
+            );
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+    Err(Lost::Deposed)
+}
+
+/// Makes one attempt to write the dead-letter records for the first offsets of `range`.
+async fn write(
+    context: &ShareContext,
+    local: &LocalProducer,
+    from: &Arc<ShareLeader>,
+    topic: &str,
+    range: GivenUp,
+    copies: bool,
+) -> Result<Written, Lost> {
+    let to = destination(context, from, topic).await?;
+    let (batch, _memory) = build_batch(context, from, range, &to, copies).await?;
+    let DeadLetterBatch { bytes, last, omitted } = batch;
+    send(context, local, topic, &to, bytes).await.map_err(Lost::Refused)?;
+    Ok(Written { last, omitted })
+}
+
+/// Waits for memory and builds a batch. The returned permit accounts for the batch until it is written.
+async fn build_batch<'a>(
+    context: &'a ShareContext,
+    from: &Arc<ShareLeader>,
+    range: GivenUp,
+    to: &Destination,
+    copies: bool,
+) -> Result<(DeadLetterBatch, SemaphorePermit<'a>), Lost> {
+    let limits = context.shares.copy_limits();
+    // Only one task of each share partition waits for the shared limits, so the partitions take turns.
+    let _first_of_partition = from.dead_letter_queue.lock().await;
+    // The semaphores are never closed.
+    let _copying = if copies { limits.copying.acquire().await.ok() } else { None };
+    let memory = limits.in_flight_bytes.acquire_many(to.batch_bytes_max).await;
+    let mut memory = memory.map_err(|_| Lost::Deposed)?;
+    if !from.serves() {
+        return Err(Lost::Deposed);
+    }
+    let format = Format {
+        copies,
+        needs_keys: to.is_compacted,
+        bytes_max: memory.num_permits(),
+        timestamp_ms: context.node.clock.wall_ms(),
+    };
+    let leader = Arc::clone(from);
+    // The permits stay with this task, so a hung disk does not stop the partitions on other disks.
+    let build = async move { blocking::allow_if(copies, || batch::build(&leader, range, format)) };
+    let batch = match watchdog::spawn(build).await {
+        Ok(Some(Ok(batch))) => batch,
+        Ok(None) => return Err(Lost::Refused(ErrorCode::KafkaStorageError)),
+        Ok(Some(Err(_))) | Err(_) => return Err(Lost::Refused(ErrorCode::UnknownServerError)),
+    };
+    drop(memory.split(format.bytes_max.saturating_sub(batch.bytes.len())));
+    Ok((batch, memory))
+}
+
+/// Checks that `topic` accepts dead-letter records, and starts its creation if it is missing and may be created.
+async fn destination(
+    context: &ShareContext,
+    from: &ShareLeader,
+    topic: &str,
+) -> Result<Destination, Lost> {
+    let config = context.node.config();
+    let prefix = &config.share.dead_letter_prefix;
+    if !topic.starts_with(prefix.as_str()) {
+        return Err(Lost::Prefix { topic: topic.to_owned(), prefix: prefix.clone() });
+    }
+    // Refused when it is set; an imported group may have it.
+    if topic.starts_with("__") {
+        return Err(Lost::Internal(topic.to_owned()));
+    }
+    let creates = config.share.creates_dead_letter_topics;
+    drop(config);
+    let image = context.node.image();
+    let Some(known) = image.topics.by_name(topic) else {
+        if !creates {
+            return Err(Lost::Missing(topic.to_owned()));
+        }
+        create(context, topic).await?;
+        return Err(Lost::Refused(ErrorCode::LeaderNotAvailable));
+    };
+    let enabled = image.configs.value(&ConfigResource::topic(topic), ENABLE);
+    if enabled.is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
+        return Err(Lost::NotEnabled(topic.to_owned()));
+    }
+    let index = from.key.partition % known.partition_count().max(1);
+    let leader = known.partition(index).map_or(-1, |partition| partition.leader);
+    let log = context.node.config().topic_log_config(&image.configs, topic);
+    let accepted = u32::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
+    let batch_bytes_max = accepted.min(BATCH_BYTES_MAX);
+    Ok(Destination { index, leader, is_compacted: log.cleanup_policy.compact, batch_bytes_max })
+}
+
+async fn send(
+    context: &ShareContext,
+    local: &LocalProducer,
+    topic: &str,
+    to: &Destination,
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    let (name, index) = (StrBytes::from(topic), to.index);
+    let records = Some(Records::Memory(batch));
+    let partition_data = vec![produce::PartitionProduceData { index, records }];
+    let topic_data = vec![produce::TopicProduceData {
+        name: name.clone(),
+        partition_data,
+        ..Default::default()
+    }];
+    let timeout_ms = i32::try_from(PATIENCE.as_millis()).unwrap_or(i32::MAX);
+    let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
+    let answer = produce_to_leader(&context.node, local, to.leader, (name, index), request).await?;
+    let mut told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let code = told.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
+    match code.unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        error => Err(error),
+    }
+}
+
+async fn create(context: &ShareContext, topic: &str) -> Result<(), Lost> {
+    let (default_num_partitions, default_replication_factor) = {
+        let topics = &context.node.config().topics;
+        (topics.num_partitions, topics.default_replication_factor)
+    };
+    let new = NewTopic {
+        name: topic.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        configs: vec![(ENABLE.into(), Some("true".into()))],
+        ..NewTopic::default()
+    };
+    let command = Command::CreateTopics(CreateTopics {
+        topics: vec![new],
+        validate_only: false,
+        default_num_partitions,
+        default_replication_factor,
+    });
+    let created = context.node.controller.submit(command).await;
+    created.map(|_| ()).map_err(|_| Lost::Refused(ErrorCode::LeaderNotAvailable))
+}

@@ -1,0 +1,201 @@
+//! A member fetches: the log is read where something is free, and as much of it is handed out as the member may
+//! have.
+
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+
+use broker_coordinator::share::partition::acquire::{Acquired, Asked, LogBatch};
+use bytes::Bytes;
+use protocol_codec::ErrorCode;
+use protocol_codec::records::split_batches;
+use storage::{AbortedTxn, ReadError};
+
+use super::ShareLeader;
+use crate::error_mapping::ToErrorCode;
+use crate::replication::Partition;
+use crate::replication::partition::PartitionData;
+
+/// How often a member looks again where others have taken what it had read, or where there was nothing but
+/// markers and what was aborted. Then others have their turn.
+const LOOKS_MAX: usize = 8;
+
+/// A first look at a partition reads this much.
+const READ_BYTES_MIN: usize = 64 << 10;
+
+/// What a member wants of one partition.
+#[derive(Debug)]
+pub struct Wanted<'a> {
+    pub asked: &'a Asked,
+    pub max_bytes: usize,
+}
+
+/// What it got: the records, in their batches, and which of them.
+#[derive(Debug, Default)]
+pub struct Found {
+    pub records: Bytes,
+    pub acquired: Vec<Acquired>,
+    /// It is one record that has its last chance: no other partition adds any.
+    pub goes_alone: bool,
+}
+
+/// How large the records of a partition are: so that not much more is read than a member takes.
+#[derive(Debug)]
+pub(super) struct Pace {
+    record_bytes: AtomicUsize,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self { record_bytes: AtomicUsize::new(1 << 10) }
+    }
+}
+
+impl Pace {
+    fn bytes_for(&self, records_max: i64) -> usize {
+        let records = usize::try_from(records_max).unwrap_or(0);
+        // A batch too many is cheaper than another look.
+        let bytes = self.record_bytes.load(Ordering::Relaxed).saturating_mul(records);
+        bytes.saturating_add(bytes / 4).max(READ_BYTES_MIN)
+    }
+
+    fn note(&self, bytes: usize, batches: &[LogBatch]) {
+        let records: i64 = batches.iter().map(|batch| batch.last - batch.first + 1).sum();
+        if let Some(each) =
+            usize::try_from(records).ok().and_then(|records| bytes.checked_div(records))
+        {
+            self.record_bytes.store(each + 1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Who reads. Where ten members wait for a record, one is enough to find that it is there.
+#[derive(Debug, Default)]
+pub(super) struct Turn(AtomicU8);
+
+const FREE: u8 = 0;
+const TAKEN: u8 = 1;
+/// Somebody has come meanwhile, and is told when it is free.
+const WANTED: u8 = 2;
+
+/// Gives the turn back, however reading ends.
+struct Reading<'a>(&'a ShareLeader);
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        if self.0.turn.0.swap(FREE, Ordering::AcqRel) == WANTED {
+            self.0.waiters.wake_all();
+        }
+    }
+}
+
+impl ShareLeader {
+    /// Hands out what there is for a member now. Nothing while another one is at it: who has registered is woken
+    /// then.
+    pub fn fetch(&self, now_ms: i64, wanted: &Wanted<'_>) -> Result<Found, ErrorCode> {
+        let taken = self.turn.0.compare_exchange(FREE, TAKEN, Ordering::AcqRel, Ordering::Acquire);
+        if taken.is_err() && self.turn.0.swap(WANTED, Ordering::AcqRel) != FREE {
+            return Ok(Found::default());
+        }
+        let _reading = Reading(self);
+        for _ in 0..LOOKS_MAX {
+            let (log, leadership) =
+                self.partition.leader_log(-1).map_err(|error| error.error_code())?;
+            if leadership.epoch != self.epoch {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            let log_start = log.log_start_offset();
+            let Some(from) = self.next_offset(now_ms, log_start)? else {
+                return Ok(Found::default());
+            };
+            if from >= log.high_watermark() {
+                return Ok(Found::default());
+            }
+            let is_committed = self.group.load().is_committed;
+            let max_bytes = wanted.max_bytes.min(self.pace.bytes_for(wanted.asked.records_max));
+            let data = match Partition::read(log, from, max_bytes, is_committed, true) {
+                // The log start offset has just moved. A share consumer cannot handle this error.
+                Err(ReadError::OffsetOutOfRange { .. }) => continue,
+                data => data.map_err(|error| error.error_code())?,
+            };
+            let bytes = data.slices.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
+            let (batches, places) = batches(&bytes, &data);
+            if batches.is_empty() {
+                return Ok(Found::default());
+            }
+            self.pace.note(bytes.len(), &batches);
+            let acquire = |serving: &mut super::Serving| {
+                Ok(serving.partition.acquire(now_ms, wanted.asked, from, &batches))
+            };
+            let acquired = self.serving(acquire)?;
+            if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
+                let records = cut(&bytes, &batches, &places, first.first, last.last);
+                let goes_alone = self.group.load().partition.goes_alone(first.deliveries);
+                return Ok(Found { records, acquired, goes_alone });
+            }
+            if wanted.asked.has_others {
+                break;
+            }
+        }
+        // There may be more behind this: whoever has registered goes on.
+        self.waiters.wake_all();
+        Ok(Found::default())
+    }
+
+    /// How many bytes a member could get now, at most `max`. `None`: others have all that there is.
+    pub fn bytes_waiting(&self, now_ms: i64, max: usize) -> Result<Option<usize>, ErrorCode> {
+        let (log, _) = self.partition.leader_log(-1).map_err(|error| error.error_code())?;
+        let Some(from) = self.next_offset(now_ms, log.log_start_offset())? else { return Ok(None) };
+        if from >= log.high_watermark() {
+            return Ok(Some(0));
+        }
+        let is_committed = self.group.load().is_committed;
+        let data = Partition::read(log, from, max, is_committed, true);
+        Ok(Some(data.map_err(|error| error.error_code())?.slices.len()))
+    }
+
+    /// Where something is free. `None`: nowhere, or not yet.
+    fn next_offset(&self, now_ms: i64, log_start: i64) -> Result<Option<i64>, ErrorCode> {
+        if matches!(*self.stage.lock(), super::Stage::New | super::Stage::Loading) {
+            return Ok(None);
+        }
+        self.serving(|serving| {
+            serving.partition.log_starts_at(log_start);
+            Ok(serving.partition.next_offset(now_ms))
+        })
+    }
+}
+
+/// The batches that were read, each with the bytes where it begins and ends. The last one may be cut off: it does
+/// not count.
+fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
+    let (mut batches, mut places, mut at) = (Vec::new(), Vec::new(), 0);
+    for batch in split_batches(bytes.clone()) {
+        let Ok(batch) = batch else { break };
+        let header = batch.header();
+        let (first, last) = (header.base_offset, header.last_offset());
+        let is_of = |txn: &AbortedTxn| {
+            txn.producer_id == header.producer_id
+                && (txn.first_offset..=txn.last_offset).contains(&first)
+        };
+        let is_aborted = header.attributes.is_transactional() && data.aborted.iter().any(is_of);
+        let has_records = !header.attributes.is_control() && !is_aborted;
+        batches.push(LogBatch { first, last, has_records });
+        places.push((at, at + header.size()));
+        at += header.size();
+    }
+    (batches, places)
+}
+
+/// The bytes of the batches that have records between two offsets.
+fn cut(
+    bytes: &Bytes,
+    batches: &[LogBatch],
+    places: &[(usize, usize)],
+    first: i64,
+    last: i64,
+) -> Bytes {
+    let mut among =
+        batches.iter().zip(places).filter(|(batch, _)| batch.last >= first && batch.first <= last);
+    let Some((_, one)) = among.next() else { return Bytes::new() };
+    let (begin, end) = (one.0, among.next_back().map_or(one.1, |(_, last)| last.1));
+    bytes.slice(begin..end)
+}

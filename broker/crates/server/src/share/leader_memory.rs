@@ -1,0 +1,64 @@
+//! Limits the share partitions that clients can make this broker load.
+//!
+//! A loaded share partition can hold acquired records, so it cannot be evicted. It is charged to the principal whose
+//! request loaded it, and a request beyond that principal's fair share is rejected.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use broker_common::fair_pool::{Charge, FairPool};
+use broker_common::principal::Principal;
+use broker_common::prometheus::exposition::Exposition;
+use broker_coordinator::share::key::ShareKey;
+use protocol_codec::ErrorCode;
+
+/// An estimate for a share partition without acquired records: its state, its group's settings and its table entries.
+const PARTITION_BYTES: usize = 1_024;
+
+/// The memory of the loaded share partitions, by principal.
+#[derive(Clone, Debug)]
+pub struct LeaderMemory {
+    pool: FairPool<Principal>,
+    rejections: Arc<AtomicU64>,
+}
+
+impl LeaderMemory {
+    /// Creates an empty account with a limit of `max_bytes` for all principals together.
+    pub fn new(max_bytes: usize) -> Self {
+        Self { pool: FairPool::new(max_bytes), rejections: Arc::default() }
+    }
+
+    /// Charges a share partition to `owner`. One that `replaces` an earlier instance of itself always fits.
+    ///
+    /// # Errors
+    /// `REPLICA_NOT_AVAILABLE`, which clients retry, if the partition exceeds the principal's share.
+    pub fn charge(
+        &self,
+        owner: &Principal,
+        key: &ShareKey,
+        replaces: bool,
+    ) -> Result<Charge<Principal>, ErrorCode> {
+        let bytes = PARTITION_BYTES + key.group.len();
+        if replaces {
+            return Ok(self.pool.charge(owner.clone(), bytes));
+        }
+        self.pool.try_charge(owner.clone(), bytes).map_err(|error| {
+            self.rejections.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(
+                principal = %owner,
+                "Cannot load a share partition: {error}. Raise barnabas.session.cache.max.bytes."
+            );
+            ErrorCode::ReplicaNotAvailable
+        })
+    }
+
+    /// Writes the memory in use and the number of rejections as metrics.
+    pub fn collect(&self, out: &mut Exposition) {
+        let help = "Estimated memory of the share partitions that this broker has loaded.";
+        out.gauge("barnabas_share_partitions_bytes", help, &[], self.pool.total() as f64);
+        let help =
+            "Attempts to load a share partition that exceeded barnabas.session.cache.max.bytes.";
+        let rejections = self.rejections.load(Ordering::Relaxed);
+        out.counter("barnabas_share_partitions_rejections_total", help, &[], rejections);
+    }
+}

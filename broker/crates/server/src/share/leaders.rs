@@ -1,0 +1,318 @@
+//! All partitions that share groups use and this broker leads, with their one timer, and the tasks that load and
+//! write for them.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use broker_common::clock::Clock;
+use broker_common::principal::Principal;
+use broker_common::prometheus::exposition::Exposition;
+use broker_config::LiveConfig;
+use broker_coordinator::runtime::timer::Timers;
+use broker_coordinator::share::coordinator::ShareCoordinator;
+use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::partition::{GivenUp, Reason};
+use controller::image::configs::ConfigResourceType;
+use controller::{MetadataDelta, MetadataImage};
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+use tokio::sync::Notify;
+
+use super::dead_letters::{self, CopyLimits};
+use super::leader::{FollowUp, ShareLeader};
+use super::leader_memory::LeaderMemory;
+use super::lost::LostRecords;
+use super::produce::LocalProducer;
+use super::session::{Member, ShareSessions};
+use crate::replication::Partition;
+use crate::share::context::ShareContext;
+
+/// What this broker does for share groups.
+pub struct Shares {
+    coordinator: ShareCoordinator,
+    sessions: ShareSessions,
+    config: Arc<LiveConfig>,
+    clock: Clock,
+    leaders: Mutex<HashMap<ShareKey, Arc<ShareLeader>>>,
+    memory: LeaderMemory,
+    timers: Mutex<Timers<ShareKey>>,
+    /// Those that have something to load or to write.
+    work: Mutex<Vec<Arc<ShareLeader>>>,
+    /// What is to be written to dead-letter topics.
+    dead: Mutex<Vec<(Arc<ShareLeader>, GivenUp)>>,
+    copy_limits: CopyLimits,
+    lost: LostRecords,
+    wake: Notify,
+}
+
+impl fmt::Debug for Shares {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shares").field("sessions", &self.sessions.len()).finish_non_exhaustive()
+    }
+}
+
+/// Ends what a connection had when the connection ends.
+#[derive(Debug)]
+pub struct ConnectionGuard {
+    shares: Weak<Shares>,
+    connection: u64,
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        if let Some(shares) = self.shares.upgrade() {
+            for member in shares.sessions.end_all(self.connection) {
+                shares.release(&member);
+            }
+        }
+    }
+}
+
+impl Shares {
+    pub fn new(coordinator: ShareCoordinator, config: Arc<LiveConfig>, clock: Clock) -> Self {
+        let max_bytes = config.load().fetch.session_cache_max_bytes;
+        let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
+        let (leaders, timers, work, dead, copy_limits, lost) = Default::default();
+        let (memory, wake) = (LeaderMemory::new(max_bytes), Notify::new());
+        Self {
+            coordinator,
+            sessions,
+            config,
+            clock,
+            leaders,
+            memory,
+            timers,
+            work,
+            dead,
+            copy_limits,
+            lost,
+            wake,
+        }
+    }
+
+    pub fn coordinator(&self) -> &ShareCoordinator {
+        &self.coordinator
+    }
+
+    pub fn sessions(&self) -> &ShareSessions {
+        &self.sessions
+    }
+
+    /// Writes the metrics of the memory for sessions and share partitions.
+    pub fn collect_memory(&self, out: &mut Exposition) {
+        self.sessions.collect(out);
+        self.memory.collect(out);
+    }
+
+    /// Returns the memory limits of dead-letter writes.
+    pub(super) fn copy_limits(&self) -> &CopyLimits {
+        &self.copy_limits
+    }
+
+    /// What groups have given up here.
+    pub fn lost(&self) -> &LostRecords {
+        &self.lost
+    }
+
+    /// What a connection keeps that has sessions.
+    pub fn guard(self: &Arc<Self>, connection: u64) -> ConnectionGuard {
+        ConnectionGuard { shares: Arc::downgrade(self), connection }
+    }
+
+    /// A partition that this broker leads, as a group uses it. The first who asks has it loaded.
+    ///
+    /// # Errors
+    /// The error of [`LeaderMemory::charge`] if loading the partition would exceed the share of `principal`.
+    pub fn leader(
+        &self,
+        principal: &Principal,
+        image: &MetadataImage,
+        key: ShareKey,
+        partition: &Arc<Partition>,
+    ) -> Result<Arc<ShareLeader>, ErrorCode> {
+        let mut leaders = self.leaders.lock();
+        if let Some(leader) = leaders.get(&key).filter(|leader| !leader.has_ended()) {
+            return Ok(Arc::clone(leader));
+        }
+        let group = Arc::new(self.config.load().share_group(image, &key.group));
+        let epoch = partition.leadership().epoch;
+        let before = leaders.get(&key).map(Arc::as_ref);
+        let charge = self.memory.charge(principal, &key, before.is_some())?;
+        let leader = Arc::new(ShareLeader::new(
+            key.clone(),
+            Arc::clone(partition),
+            epoch,
+            group,
+            before,
+            charge,
+        ));
+        leaders.insert(key, Arc::clone(&leader));
+        drop(leaders);
+        self.see_to(&leader);
+        Ok(leader)
+    }
+
+    /// A member has gone: others get what it had.
+    pub fn release(&self, member: &Member) {
+        let leaders = self.leaders.lock();
+        let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
+        let of_group: Vec<_> = of_group.cloned().collect();
+        drop(leaders);
+        for leader in of_group {
+            leader.release(&member.id);
+            self.see_to(&leader);
+            self.retire(&leader);
+        }
+    }
+
+    /// Sees to what follows from what was done to a partition.
+    pub fn see_to(&self, leader: &Arc<ShareLeader>) {
+        let FollowUp { is_work, deadline_ms, given_up } = leader.follow_up();
+        if is_work {
+            self.work.lock().push(Arc::clone(leader));
+        }
+        let is_sooner = deadline_ms.is_some_and(|at_ms| self.arm(leader, at_ms));
+        if is_work || is_sooner {
+            self.wake.notify_one();
+        }
+        for reason in [Reason::Rejected, Reason::Exhausted] {
+            say_given_up(leader, reason, given_up.iter().filter(|lost| lost.reason == reason));
+        }
+        let topic = &leader.partition.topic_partition().topic;
+        for lost in given_up {
+            self.lost.given_up(&leader.key.group, topic, &lost);
+            if lost.is_kept {
+                self.dead.lock().push((Arc::clone(leader), lost));
+                self.wake.notify_one();
+            }
+        }
+    }
+
+    /// Forgets a partition that no member of its group fetches here, once all is written down: the group may begin
+    /// somewhere else in it before the next one comes.
+    fn retire(&self, leader: &Arc<ShareLeader>) {
+        if !leader.is_quiet() {
+            return;
+        }
+        // Under the lock: who comes now finds nothing, and loads it again.
+        let mut leaders = self.leaders.lock();
+        let is_its = |known: &Arc<ShareLeader>| Arc::ptr_eq(known, leader);
+        let is_known = leaders.get(&leader.key).is_some_and(is_its);
+        let now_ms = self.clock.monotonic_ms();
+        if !is_known || self.sessions.has_group(&leader.key.group) {
+            return;
+        }
+        match leader.retire(now_ms) {
+            Some(at_ms) if at_ms <= now_ms => _ = leaders.remove(&leader.key),
+            Some(at_ms) if self.arm(leader, at_ms) => self.wake.notify_one(),
+            Some(_) | None => {}
+        }
+    }
+
+    /// Sets the timer of a partition. Returns whether it is the first one that rings.
+    fn arm(&self, leader: &ShareLeader, at_ms: i64) -> bool {
+        if leader.is_armed(at_ms) {
+            return false;
+        }
+        // Before the leader notes it: of two who do this at once the later time must not be what stays.
+        let mut timers = self.timers.lock();
+        if !leader.arm(at_ms) {
+            return false;
+        }
+        let is_first = timers.next_deadline().is_none_or(|first_ms| at_ms < first_ms);
+        timers.set(leader.key.clone(), at_ms);
+        is_first
+    }
+
+    /// Runs timers, loads and writes, for as long as the broker serves. To be spawned once.
+    pub async fn run(context: Arc<ShareContext>, local: LocalProducer) {
+        loop {
+            let shares = &context.shares;
+            for leader in std::mem::take(&mut *shares.work.lock()) {
+                let context = Arc::clone(&context);
+                tokio::spawn(async move {
+                    leader.work(&context).await;
+                    context.shares.see_to(&leader);
+                    context.shares.retire(&leader);
+                });
+            }
+            for (leader, lost) in std::mem::take(&mut *shares.dead.lock()) {
+                let (context, local) = (Arc::clone(&context), Arc::clone(&local));
+                tokio::spawn(async move {
+                    dead_letters::bury(&context, &local, &leader, &lost).await;
+                    context.shares.see_to(&leader);
+                });
+            }
+            let now_ms = shares.clock.monotonic_ms();
+            while let Some(leader) = shares.due(now_ms) {
+                leader.disarm();
+                leader.on_time(now_ms);
+                shares.see_to(&leader);
+                shares.retire(&leader);
+            }
+            let next = shares.timers.lock().next_deadline();
+            let notified = shares.wake.notified();
+            match next {
+                None => notified.await,
+                Some(at_ms) => {
+                    let wait_ms = at_ms.saturating_sub(shares.clock.monotonic_ms()).max(0);
+                    let wait = Duration::from_millis(wait_ms.unsigned_abs());
+                    let _rings = tokio::time::timeout(wait, notified).await;
+                }
+            }
+        }
+    }
+
+    fn due(&self, now_ms: i64) -> Option<Arc<ShareLeader>> {
+        loop {
+            let key = self.timers.lock().pop_due(now_ms)?;
+            if let Some(leader) = self.leaders.lock().get(&key) {
+                return Some(Arc::clone(leader));
+            }
+        }
+    }
+
+    /// Takes over what the metadata says. Does not wait for anything.
+    pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
+        self.coordinator.follow_leaders(delta, image, node_id);
+        if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
+            let is_there =
+                |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();
+            self.leaders.lock().retain(|_, leader| is_there(leader) && leader.leads());
+        }
+        for gone in delta.topics_deleted.values() {
+            self.lost.forget_topic(&gone.name);
+        }
+        let is_setting =
+            |kind| matches!(kind, ConfigResourceType::Group | ConfigResourceType::Broker);
+        let has_set = delta.configs_changed.keys().any(|resource| is_setting(resource.kind));
+        if has_set || delta.features_changed {
+            let config = self.config.load();
+            for leader in self.leaders.lock().values() {
+                leader.follow(Arc::new(config.share_group(image, &leader.key.group)));
+            }
+        }
+    }
+}
+
+/// Nobody gets these records any more: whoever looks for them finds it here. One line for all that a member gives
+/// back at once.
+fn say_given_up<'a>(
+    leader: &ShareLeader,
+    reason: Reason,
+    mut lost: impl Iterator<Item = &'a GivenUp>,
+) {
+    let why = match reason {
+        Reason::Rejected => "a member has rejected them",
+        Reason::Exhausted => "they were delivered as often as the group allows",
+        Reason::Earlier => return,
+    };
+    let Some(GivenUp { first, last, deliveries, .. }) = lost.next() else { return };
+    let records = lost.fold(last - first + 1, |records, one| records + one.last - one.first + 1);
+    tracing::warn!(
+        group = %leader.key.group, partition = %leader.partition.topic_partition(), first, records,
+        deliveries, "A share group has given up records: {why}"
+    );
+}

@@ -1,0 +1,38 @@
+//! Writes records of the broker itself, such as DLQ records, to the leader of a partition.
+
+use std::sync::Arc;
+
+use broker_common::watchdog;
+use controller::BoxFuture;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::produce;
+
+use crate::links::{Place, ask_leader};
+use crate::node::NodeContext;
+
+/// The last version of Produce that identifies topics by name.
+const PRODUCE_VERSION: i16 = 12;
+
+/// Handles a Produce request of the given version on this broker, without ACL checks.
+pub type LocalProducer =
+    Arc<dyn Fn(i16, produce::Request) -> BoxFuture<produce::Response> + Send + Sync>;
+
+/// Writes the broker's own records to one partition, whose leader may be this broker.
+///
+/// # Errors
+/// Returns a retriable error if the leader is unreachable or its disk hangs. The records may have been written.
+pub async fn produce_to_leader(
+    node: &NodeContext,
+    local: &LocalProducer,
+    leader: i32,
+    place: Place,
+    request: produce::Request,
+) -> Result<produce::Response, ErrorCode> {
+    if leader != node.node_id {
+        return ask_leader(node, leader, &[place], PRODUCE_VERSION, &request).await;
+    }
+    match watchdog::spawn(local(PRODUCE_VERSION, request)).await {
+        Ok(response) => response.ok_or(ErrorCode::KafkaStorageError),
+        Err(_) => Err(ErrorCode::UnknownServerError),
+    }
+}

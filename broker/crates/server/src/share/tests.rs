@@ -1,0 +1,324 @@
+//! Members of a share group on the wire, on one node: sessions, locks that end with connections, and what the
+//! share coordinator keeps.
+
+mod troubles;
+
+use std::time::{Duration, Instant};
+
+use broker_client::{Client, ClientConfig};
+use broker_common::address::Address;
+use broker_common::internal_topics::SHARE_STATE_TOPIC;
+use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::key::ShareKey;
+use bytes::Bytes;
+use controller::image::configs::ConfigResource;
+use protocol_codec::messages::{
+    create_topics, incremental_alter_configs, produce, share_acknowledge, share_fetch,
+    write_txn_markers,
+};
+use protocol_codec::records::{BatchBuilder, split_batches};
+use protocol_codec::wire::Records;
+use protocol_codec::{ErrorCode, Uuid};
+
+use super::persister;
+use crate::run::testing::TestNode;
+
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+
+fn connect(node: &TestNode) -> Client {
+    let address = Address::new("127.0.0.1", node.address().port());
+    Client::connect(address, ClientConfig::default())
+}
+
+/// A topic with one partition, from whose beginning the group reads.
+async fn topic(node: &TestNode, client: &Client) -> Uuid {
+    let topic_id = create(client, "t").await;
+    let begin = Question::Initialize { state_epoch: 1, start_offset: 0 };
+    persister::change(node.broker().share_context(), &key(topic_id), &begin).await.unwrap();
+    topic_id
+}
+
+async fn create(client: &Client, name: &str) -> Uuid {
+    let topic = create_topics::CreatableTopic {
+        name: name.into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let create = create_topics::Request { topics: vec![topic], ..Default::default() };
+    client.call(7, &create).await.unwrap().topics[0].topic_id
+}
+
+fn key(topic_id: Uuid) -> ShareKey {
+    ShareKey { group: "g".into(), topic_id, partition: 0 }
+}
+
+async fn produce(client: &Client, values: std::ops::Range<i32>) {
+    append(client, BatchBuilder::new(), values).await;
+}
+
+async fn append(client: &Client, mut batch: BatchBuilder, values: std::ops::Range<i32>) {
+    for value in values {
+        batch.append(1_700_000_000_000, None, Some(value.to_string().as_bytes()), &[]).unwrap();
+    }
+    let records = Some(Records::Memory(batch.build().unwrap()));
+    let partition_data = vec![produce::PartitionProduceData { index: 0, records }];
+    let topic =
+        produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() };
+    let topic_data = vec![topic];
+    let request = produce::Request {
+        transactional_id: Some("id".into()),
+        acks: -1,
+        timeout_ms: 10_000,
+        topic_data,
+    };
+    // The last version in which leaders may leave coordinators alone.
+    let answer = client.call(11, &request).await.unwrap();
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+}
+
+struct Member {
+    client: Client,
+    id: &'static str,
+    epoch: i32,
+    topic_id: Uuid,
+}
+
+/// First offset, last offset, deliveries.
+type Row = (i64, i64, i16);
+
+impl Member {
+    fn new(node: &TestNode, id: &'static str, topic_id: Uuid) -> Self {
+        Self { client: connect(node), id, epoch: 0, topic_id }
+    }
+
+    async fn fetch(
+        &mut self,
+        max_records: i32,
+        acks: &[(i64, i64, i8)],
+    ) -> share_fetch::PartitionData {
+        let batches = acks.iter().map(|(first, last, kind)| share_fetch::AcknowledgementBatch {
+            first_offset: *first,
+            last_offset: *last,
+            acknowledge_types: vec![*kind],
+        });
+        let partition = share_fetch::FetchPartition {
+            partition_index: 0,
+            acknowledgement_batches: batches.collect(),
+        };
+        let request = share_fetch::Request {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.into()),
+            share_session_epoch: self.epoch,
+            // Longer than the client waits: a fetch that nobody wakes fails.
+            max_wait_ms: 600_000,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            max_records,
+            batch_size: max_records,
+            share_acquire_mode: 1,
+            topics: vec![share_fetch::FetchTopic {
+                topic_id: self.topic_id,
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let answer = self.client.call(2, &request).await.unwrap();
+        assert_eq!(answer.error_code, 0);
+        assert_eq!(answer.acquisition_lock_timeout_ms, 30_000);
+        self.epoch += 1;
+        answer.responses[0].partitions[0].clone()
+    }
+
+    async fn get(&mut self, max_records: i32, acks: &[(i64, i64, i8)]) -> Vec<Row> {
+        let data = self.fetch(max_records, acks).await;
+        assert_eq!((data.error_code, data.acknowledge_error_code), (0, 0));
+        let rows = data.acquired_records.iter();
+        rows.map(|row| (row.first_offset, row.last_offset, row.delivery_count)).collect()
+    }
+
+    async fn say(&mut self, epoch: i32, first: i64, last: i64, kind: i8) -> ErrorCode {
+        let batch = share_acknowledge::AcknowledgementBatch {
+            first_offset: first,
+            last_offset: last,
+            acknowledge_types: vec![kind],
+        };
+        let partition = share_acknowledge::AcknowledgePartition {
+            partition_index: 0,
+            acknowledgement_batches: vec![batch],
+        };
+        let request = share_acknowledge::Request {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.into()),
+            share_session_epoch: epoch,
+            topics: vec![share_acknowledge::AcknowledgeTopic {
+                topic_id: self.topic_id,
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let answer = self.client.call(2, &request).await.unwrap();
+        let code = match answer.responses.first() {
+            Some(topic) => topic.partitions[0].error_code,
+            None => answer.error_code,
+        };
+        self.epoch += 1;
+        ErrorCode::from_code(code).unwrap()
+    }
+}
+
+/// How many batches are in these bytes, and the first offset.
+fn batches(records: Option<&Records>) -> (usize, i64) {
+    let Some(Records::Memory(bytes)) = records else { panic!("no records") };
+    let batches: Vec<_> = split_batches(Bytes::clone(bytes)).map(Result::unwrap).collect();
+    (batches.len(), batches[0].header().base_offset)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
+    let node = TestNode::start(&[
+        "share.coordinator.state.topic.num.partitions=1",
+        "share.coordinator.state.topic.segment.bytes=7777777",
+        "share.coordinator.state.topic.min.isr=1",
+    ])
+    .await;
+    let client = connect(&node);
+    let topic_id = topic(&node, &client).await;
+    for batch in 0..3 {
+        produce(&client, batch * 10..batch * 10 + 10).await;
+    }
+    let (mut a, mut b) = (Member::new(&node, "a", topic_id), Member::new(&node, "b", topic_id));
+    let data = a.fetch(12, &[]).await;
+    assert_eq!(batches(data.records.as_ref()), (2, 0), "only the batches that have its records");
+    assert_eq!(b.get(100, &[]).await, [(12, 29, 1)]);
+    assert_eq!(b.say(b.epoch, 0, 0, ACCEPT).await, ErrorCode::InvalidRecordState);
+    assert_eq!(b.say(7, 12, 12, ACCEPT).await, ErrorCode::InvalidShareSessionEpoch);
+    b.epoch -= 1;
+    assert_eq!(b.say(b.epoch, 12, 29, ACCEPT).await, ErrorCode::None);
+
+    // Somebody waits, and gets what the other gives back.
+    assert_eq!(a.say(a.epoch, 0, 4, ACCEPT).await, ErrorCode::None);
+    let (waiting, released) =
+        tokio::join!(b.get(100, &[]), async { a.say(a.epoch, 5, 6, RELEASE).await });
+    assert_eq!((waiting, released), (vec![(5, 6, 2)], ErrorCode::None));
+
+    // A connection that ends gives back what its members have.
+    let gone = std::mem::replace(&mut a.client, connect(&node));
+    drop(gone);
+    assert_eq!(b.get(100, &[(5, 6, ACCEPT)]).await, [(7, 11, 2)]);
+    assert_eq!(b.say(-1, 7, 10, ACCEPT).await, ErrorCode::None);
+
+    let kept = persister::summarize(node.broker().share_context(), &key(topic_id)).await.unwrap();
+    assert_eq!((kept.start_offset, kept.complete_count), (11, 18));
+    // Nobody is in the group any more, and who watches it sees what is left: the last record that was released.
+    let metrics = node.broker().metrics().scrape(Instant::now());
+    let lag = r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 1"#;
+    assert!(metrics.lines().any(|line| line == lag), "{metrics}");
+
+    let image = node.broker().image();
+    let topic = image.topics.by_name(SHARE_STATE_TOPIC).unwrap();
+    assert_eq!(topic.partition_count(), 1);
+    let set = |name| image.configs.value(&ConfigResource::topic(SHARE_STATE_TOPIC), name).cloned();
+    assert_eq!(set("segment.bytes").as_deref(), Some("7777777"));
+    assert_eq!(set("min.insync.replicas").as_deref(), Some("1"));
+    node.stop().await;
+}
+
+/// The group, as something that has settings.
+const GROUP: (i8, &str) = (32, "g");
+
+async fn configure(client: &Client, (resource_type, name): (i8, &str), settings: &[(&str, &str)]) {
+    let configs = settings.iter().map(|(name, value)| incremental_alter_configs::AlterableConfig {
+        name: (*name).into(),
+        config_operation: 0,
+        value: Some((*value).into()),
+    });
+    let resource = incremental_alter_configs::AlterConfigsResource {
+        resource_type,
+        resource_name: name.into(),
+        configs: configs.collect(),
+    };
+    let resources = vec![resource];
+    let request = incremental_alter_configs::Request { resources, validate_only: false };
+    let answer = client.call(1, &request).await.unwrap();
+    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+}
+
+/// Waits for the first batch of a dead-letter topic.
+async fn first_letters(node: &TestNode, topic: &str) -> Bytes {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let letters = node.broker().replicas().partition(topic, 0);
+        let letters = letters.and_then(|partition| partition.log().cloned());
+        if let Some(log) = letters.filter(|log| log.high_watermark() > 0) {
+            return log.read(0, 1, i64::MAX, true).unwrap().to_bytes().unwrap();
+        }
+        assert!(Instant::now() < deadline, "no dead letter comes");
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn abort(client: &Client, producer_id: i64) {
+    let marker = write_txn_markers::WritableTxnMarker {
+        producer_id,
+        transaction_result: false,
+        topics: vec![write_txn_markers::WritableTxnMarkerTopic {
+            name: "t".into(),
+            partition_indexes: vec![0],
+        }],
+        ..Default::default()
+    };
+    let request = write_txn_markers::Request { markers: vec![marker] };
+    let answer = client.call(1, &request).await.unwrap();
+    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
+    let node = TestNode::start(&[
+        "share.coordinator.state.topic.num.partitions=1",
+        "transaction.partition.verification.enable=false",
+        "errors.deadletterqueue.auto.create.topics.enable=true",
+        "errors.deadletterqueue.topic.name.prefix=lost.",
+    ])
+    .await;
+    let client = connect(&node);
+    configure(
+        &client,
+        GROUP,
+        &[
+            ("share.auto.offset.reset", "earliest"),
+            ("share.isolation.level", "read_committed"),
+            ("share.delivery.count.limit", "2"),
+            ("errors.deadletterqueue.topic.name", "lost.letters"),
+            ("errors.deadletterqueue.copy.record.enable", "true"),
+        ],
+    )
+    .await;
+    let topic_id = topic(&node, &client).await;
+    let begin = Question::Initialize { state_epoch: 2, start_offset: -1 };
+    persister::change(node.broker().share_context(), &key(topic_id), &begin).await.unwrap();
+    append(&client, BatchBuilder::new().producer(77, 0, 0).transactional(true), 0..3).await;
+    abort(&client, 77).await;
+    produce(&client, 3..5).await;
+
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(10, &[]).await, [(4, 5, 1)], "what was aborted nobody gets");
+    let said = [(4, 4, ACCEPT), (5, 5, RELEASE)];
+    assert_eq!(member.get(10, &said).await, [(5, 5, 2)]);
+    assert_eq!(member.say(member.epoch, 5, 5, RELEASE).await, ErrorCode::None);
+
+    let batch = split_batches(first_letters(&node, "lost.letters").await).next().unwrap().unwrap();
+    let record = batch.view().records().unwrap().next().unwrap().unwrap();
+    assert_eq!(record.value, Some(&b"4"[..]));
+    let header = |name: &str| {
+        let mut headers = record.headers;
+        headers.find(|header| header.key == name.as_bytes()).and_then(|header| header.value)
+    };
+    assert_eq!(header("__dlq.errors.offset"), Some(&b"5"[..]));
+    assert_eq!(header("__dlq.errors.delivery.count"), Some(&b"2"[..]));
+    let cause = b"Offset delivery count exceeded the threshold.";
+    assert_eq!(header("__dlq.errors.message"), Some(&cause[..]));
+    node.stop().await;
+}

@@ -1,0 +1,93 @@
+//! Share groups on one node when something is in the way.
+
+use protocol_codec::records::Header;
+
+use super::*;
+
+const REJECT: i8 = 3;
+
+/// A node with a topic, and a group with these settings that reads it.
+async fn start(settings: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
+    let node = TestNode::start(&["share.coordinator.state.topic.num.partitions=1"]).await;
+    let client = connect(&node);
+    configure(&client, GROUP, settings).await;
+    let topic_id = topic(&node, &client).await;
+    (node, client, topic_id)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it_is() {
+    let (node, client, topic_id) = start(&[
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ])
+    .await;
+    create(&client, "dlq.t").await;
+    let small = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("max.message.bytes", "1000"),
+        ("cleanup.policy", "compact"),
+    ];
+    configure(&client, (2, "dlq.t"), &small).await;
+    let mut large = BatchBuilder::new();
+    large.append(1_700_000_000_000, None, Some(&[0; 2_000]), &[]).unwrap();
+    append(&client, large, 0..0).await;
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(1, &[]).await, [(0, 0, 1)]);
+    assert_eq!(member.say(member.epoch, 0, 0, REJECT).await, ErrorCode::None);
+
+    let batch = split_batches(first_letters(&node, "dlq.t").await).next().unwrap().unwrap();
+    let letter = batch.view().records().unwrap().next().unwrap().unwrap();
+    let is_rejected =
+        |header: &Header<'_>| header.value == Some(&b"Offset rejected by client."[..]);
+    assert_eq!(letter.headers.filter(is_rejected).count(), 1);
+    assert_eq!((letter.value, letter.headers.count()), (None, 6));
+    assert_eq!(letter.key, Some(&b"t-0@0"[..]), "a compacted topic takes none without");
+    node.stop().await;
+}
+
+const LONG_PAUSE: (&str, &str) = ("barnabas.share.retry.backoff.ms", "3600000");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_waits_for_room_gets_it_while_another_record_pauses() {
+    let (node, client, topic_id) =
+        start(&[LONG_PAUSE, ("share.partition.max.record.locks", "100")]).await;
+    produce(&client, 0..150).await;
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(100, &[]).await, [(0, 99, 1)]);
+    assert_eq!(member.say(member.epoch, 0, 0, RELEASE).await, ErrorCode::None);
+    assert_eq!(member.get(100, &[(1, 99, ACCEPT)]).await, [(100, 149, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_outlasts_the_last_member_but_not_a_new_beginning() {
+    let (node, client, topic_id) = start(&[LONG_PAUSE]).await;
+    produce(&client, 0..2).await;
+    for (id, offset) in [("a", 0), ("b", 1)] {
+        let mut member = Member::new(&node, id, topic_id);
+        assert_eq!(member.get(1, &[]).await, [(offset, offset, 1)]);
+        assert_eq!(member.say(-1, offset, offset, RELEASE).await, ErrorCode::None);
+    }
+    let begin = Question::Initialize { state_epoch: 2, start_offset: 0 };
+    persister::change(node.broker().share_context(), &key(topic_id), &begin).await.unwrap();
+    assert_eq!(Member::new(&node, "c", topic_id).get(2, &[]).await, [(0, 1, 1)]);
+    node.stop().await;
+}
+
+/// As after `unsubscribe`, or with a member that is frozen: its session stands.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_is_made_again_begins_anew_though_a_former_member_is_connected() {
+    let (node, client, topic_id) = start(&[]).await;
+    produce(&client, 0..5).await;
+    let mut former = Member::new(&node, "a", topic_id);
+    assert_eq!(former.get(3, &[]).await, [(0, 2, 1)]);
+    assert_eq!(former.say(former.epoch, 0, 1, ACCEPT).await, ErrorCode::None);
+    for question in [Question::Delete, Question::Initialize { state_epoch: 1, start_offset: 0 }] {
+        persister::change(node.broker().share_context(), &key(topic_id), &question).await.unwrap();
+    }
+    let mut member = Member::new(&node, "b", topic_id);
+    assert_eq!(member.fetch(9, &[]).await.error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(member.get(9, &[]).await, [(0, 4, 1)]);
+    node.stop().await;
+}

@@ -1,0 +1,250 @@
+//! The clients that were heard of, and the last that each has pushed. Pure: time is a parameter.
+
+use std::collections::BTreeMap;
+
+use broker_common::fair_cache::{FairCache, Limits};
+use broker_common::prometheus::exposition::Exposition;
+use protocol_codec::messages::push_telemetry;
+use protocol_codec::{ErrorCode, Uuid};
+
+use super::otlp::{Kind, Samples};
+use super::subscription::Subscription;
+use super::{Client, otlp};
+
+const LIMITS: Limits = Limits {
+    name: "client_telemetry",
+    // Kafka's limit.
+    entries: 16_384,
+    bytes: 64 << 20,
+    // Each instance has its own timeout, which depends on its push interval.
+    idle_ms: i64::MAX,
+    replaces_own: true,
+    fix: "The metrics of some clients are missing. Subscribe to fewer with kafka-client-metrics.sh.",
+};
+
+/// Of one client's: nobody takes the room of all others.
+const CLIENT_BYTES_MAX: usize = LIMITS.bytes / 8;
+
+/// Who is not heard of for three intervals, and this at least, is gone.
+const FORGOTTEN_AFTER_MS_MIN: i64 = 60_000;
+
+/// The minimum time between two searches for expired instances that new clients trigger.
+const EXPIRY_INTERVAL_MS: i64 = 1_000;
+
+#[derive(Debug)]
+pub struct Instances {
+    by_id: FairCache<Uuid, Instance>,
+    next_expiry_ms: i64,
+}
+
+impl Default for Instances {
+    fn default() -> Self {
+        Self { by_id: FairCache::new(LIMITS), next_expiry_ms: 0 }
+    }
+}
+
+#[derive(Debug)]
+struct Instance {
+    client: Client,
+    subscription_id: i32,
+    interval_ms: i64,
+    heard_ms: i64,
+    stage: Stage,
+    samples: Samples,
+}
+
+/// What a client has said last. It may not say the same again before its interval is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Nothing that counts: whatever it says next is fine.
+    New,
+    Subscribed {
+        at_ms: i64,
+    },
+    Pushed {
+        at_ms: i64,
+    },
+    /// That there is nothing to follow.
+    Terminated,
+}
+
+impl Instances {
+    /// See [`super::Telemetry::subscribe`].
+    pub(super) fn subscribe(
+        &mut self,
+        client: &Client,
+        subscription: &Subscription,
+        now_ms: i64,
+    ) -> Result<(), ErrorCode> {
+        let instance = self.heard(client, subscription, now_ms)?;
+        match instance.stage {
+            Stage::Subscribed { at_ms } | Stage::Pushed { at_ms }
+                if now_ms - at_ms < instance.interval_ms =>
+            {
+                Err(ErrorCode::ThrottlingQuotaExceeded)
+            }
+            _ => {
+                instance.stage = Stage::Subscribed { at_ms: now_ms };
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether a client may push now.
+    ///
+    /// # Errors
+    /// `INVALID_REQUEST` without an id, or after it has said that it ends; `THROTTLING_QUOTA_EXCEEDED` before
+    /// its interval is over, unless it ends; `UNKNOWN_SUBSCRIPTION_ID` when it is asked for something else now.
+    pub(super) fn admit(
+        &mut self,
+        client: &Client,
+        subscription: &Subscription,
+        request: &push_telemetry::Request,
+        now_ms: i64,
+    ) -> Result<(), ErrorCode> {
+        if client.instance_id.is_zero() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let instance = self.heard(client, subscription, now_ms)?;
+        match instance.stage {
+            Stage::Terminated => return Err(ErrorCode::InvalidRequest),
+            Stage::Pushed { at_ms }
+                if now_ms - at_ms < instance.interval_ms && !request.terminating =>
+            {
+                return Err(ErrorCode::ThrottlingQuotaExceeded);
+            }
+            _ => {}
+        }
+        if request.subscription_id != subscription.id {
+            // It will ask what it shall push.
+            instance.stage = Stage::New;
+            return Err(ErrorCode::UnknownSubscriptionId);
+        }
+        instance.stage = match request.terminating {
+            true => Stage::Terminated,
+            false => Stage::Pushed { at_ms: now_ms },
+        };
+        Ok(())
+    }
+
+    /// Keeps the metrics of a client that was admitted, if there is room for so many bytes.
+    pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
+        // Whatever becomes of these, the earlier ones are not true any more.
+        self.set_samples(client, Samples::default(), 0, now_ms);
+        if bytes > CLIENT_BYTES_MAX {
+            tracing::warn!(
+                "the metrics of client {} are not kept: they take {bytes} bytes, and there is room for \
+                 {CLIENT_BYTES_MAX}; ask for fewer with kafka-client-metrics.sh",
+                client.id
+            );
+            return;
+        }
+        self.set_samples(client, samples, bytes, now_ms);
+    }
+
+    /// Replaces the samples of a client, unless the cache has no room for `bytes`.
+    fn set_samples(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
+        let (owner, id) = (&client.principal, &client.instance_id);
+        // The stored names are those of the first request, and can be longer than those of `client`.
+        let Some(instance) = self.by_id.get_mut(owner, id, now_ms) else { return };
+        let bytes = bytes + heap_bytes(&instance.client);
+        if self.by_id.resize(owner, id, bytes, now_ms).is_granted
+            && let Some(instance) = self.by_id.get_mut(owner, id, now_ms)
+        {
+            instance.samples = samples;
+        }
+    }
+
+    pub(super) fn collect(&mut self, now_ms: i64, out: &mut Exposition) {
+        self.forget(now_ms);
+        let help = "Clients that ask for or push metrics of their own.";
+        let count = self.by_id.len() as f64;
+        out.gauge("kafka_server_client_metrics_instance_count", help, &[], count);
+        self.by_id.collect(out);
+        for (_, _, instance) in self.by_id.iter() {
+            instance.collect(out);
+        }
+    }
+
+    /// The client, which is known from now on. A subscription that has changed begins anew.
+    fn heard(
+        &mut self,
+        client: &Client,
+        subscription: &Subscription,
+        now_ms: i64,
+    ) -> Result<&mut Instance, ErrorCode> {
+        let (owner, id) = (&client.principal, client.instance_id);
+        match self.by_id.owner(&id).map(|known| known == owner) {
+            Some(true) => {}
+            Some(false) => return Err(ErrorCode::InvalidRequest),
+            None => self.register(client, subscription, now_ms)?,
+        }
+        if subscription.metrics.is_empty() {
+            // It pushes no others in their place: they would stand there for ever.
+            self.set_samples(client, Samples::default(), 0, now_ms);
+        }
+        let instance = self.by_id.get_mut(owner, &id, now_ms).ok_or(ErrorCode::InvalidRequest)?;
+        if instance.subscription_id != subscription.id && instance.stage != Stage::Terminated {
+            instance.stage = Stage::New;
+        }
+        instance.subscription_id = subscription.id;
+        instance.interval_ms = subscription.interval_ms.into();
+        instance.heard_ms = now_ms;
+        Ok(instance)
+    }
+
+    /// Adds a new instance. Fails with `THROTTLING_QUOTA_EXCEEDED` if no other instance may be evicted for it.
+    fn register(
+        &mut self,
+        client: &Client,
+        subscription: &Subscription,
+        now_ms: i64,
+    ) -> Result<(), ErrorCode> {
+        if now_ms >= self.next_expiry_ms {
+            self.forget(now_ms);
+        }
+        let instance = Instance {
+            client: client.clone(),
+            subscription_id: subscription.id,
+            interval_ms: 0,
+            heard_ms: now_ms,
+            stage: Stage::New,
+            samples: Samples::default(),
+        };
+        let entry = (client.instance_id, instance);
+        let admission = self.by_id.insert(&client.principal, entry, heap_bytes(client), now_ms);
+        if admission.is_granted { Ok(()) } else { Err(ErrorCode::ThrottlingQuotaExceeded) }
+    }
+
+    fn forget(&mut self, now_ms: i64) {
+        self.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS;
+        self.by_id.remove_if(|instance| {
+            now_ms - instance.heard_ms >= (3 * instance.interval_ms).max(FORGOTTEN_AFTER_MS_MIN)
+        });
+    }
+}
+
+fn heap_bytes(client: &Client) -> usize {
+    let Client { id, software_name, software_version, address, .. } = client;
+    id.len() + software_name.len() + software_version.len() + address.len()
+}
+
+impl Instance {
+    fn collect(&self, out: &mut Exposition) {
+        let id = self.client.instance_id.to_string();
+        for sample in self.samples.iter() {
+            let mut labels: BTreeMap<&str, &str> = BTreeMap::new();
+            labels.extend(sample.labels.iter().map(|label| (&*label.0, &*label.1)));
+            // Who it is stands above what it says of itself.
+            labels.insert("client_instance_id", &id);
+            labels.insert("client_id", &self.client.id);
+            labels.insert("client_software_name", &self.client.software_name);
+            let labels: Vec<(&str, &str)> = labels.into_iter().collect();
+            let kind = match sample.kind {
+                Kind::Gauge => "gauge",
+                Kind::Counter => "counter",
+            };
+            out.foreign(otlp::shown_name(sample.name), kind, &labels, sample.value);
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! OpenTelemetry's `MetricsData`, as far as clients of Kafka fill it: gauges and sums with numbers.
+//!
+//! Histograms and summaries are passed over: no client sends them.
+//! Source: opentelemetry-proto, `metrics/v1/metrics.proto`.
+
+use std::sync::Arc;
+
+use broker_common::protobuf::{Value, fields};
+
+/// Of one client. What is beyond is not kept.
+const SAMPLES_MAX: usize = 10_000;
+
+/// Of one number, and of all numbers of a client together. They take a few bytes each in a message, and stand
+/// beside every number at `/metrics`.
+const LABELS_MAX: usize = 100;
+
+/// The number of labels of all samples at which decoding stops. A label takes 8 bytes in a message and about 100 in
+/// memory. Samples with this many labels exceed the size that is kept for a client.
+const ALL_LABELS_MAX: usize = 150_000;
+
+/// What Kafka's names begin with; it would say nothing here.
+const PREFIX: &str = "org.apache.kafka.";
+
+/// Names and values.
+pub type Labels = Vec<(String, String)>;
+
+/// The numbers that a client has pushed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Samples(Vec<Sample>);
+
+#[derive(Clone, Debug, PartialEq)]
+struct Sample {
+    name: Arc<str>,
+    kind: Kind,
+    /// What belongs to all metrics of the client, then what belongs to this number.
+    client: Arc<Labels>,
+    labels: Labels,
+    value: f64,
+}
+
+/// One number.
+#[derive(Debug)]
+pub struct Shown<'a> {
+    pub name: &'a str,
+    pub kind: Kind,
+    pub labels: Vec<&'a (String, String)>,
+    pub value: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Gauge,
+    Counter,
+}
+
+impl Samples {
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// About what they take when they are shown, in bytes.
+    pub fn size(&self) -> usize {
+        let of = |labels: &Labels| -> usize {
+            labels.iter().map(|(name, value)| 64 + name.len() + value.len()).sum()
+        };
+        let sizes =
+            self.0.iter().map(|one| 100 + one.name.len() + of(&one.client) + of(&one.labels));
+        sizes.sum()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Shown<'_>> {
+        self.0.iter().map(|sample| Shown {
+            name: &sample.name,
+            kind: sample.kind,
+            labels: sample.client.iter().chain(&sample.labels).collect(),
+            value: sample.value,
+        })
+    }
+}
+
+/// Why bytes are no `MetricsData`.
+type Malformed = &'static str;
+
+/// The numbers of a `MetricsData`.
+pub fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
+    let (mut samples, mut label_count) = (Samples::default(), 0);
+    for resource_metrics in messages(bytes, 1) {
+        let resource_metrics = resource_metrics?;
+        let client = first(resource_metrics, 1)?.map(|resource| labels(resource, 1)).transpose()?;
+        let client = Arc::new(client.unwrap_or_default());
+        for scope_metrics in messages(resource_metrics, 2) {
+            for metric in messages(scope_metrics?, 2) {
+                read_metric(metric?, &client, &mut samples.0, &mut label_count)?;
+            }
+        }
+    }
+    Ok(samples)
+}
+
+fn read_metric(
+    metric: &[u8],
+    client: &Arc<Labels>,
+    samples: &mut Vec<Sample>,
+    label_count: &mut usize,
+) -> Result<(), Malformed> {
+    const GAUGE: u64 = 5;
+    const SUM: u64 = 7;
+    let name: Arc<str> = first(metric, 1)?.map(text).unwrap_or_default().into();
+    for (field, counts) in [(GAUGE, false), (SUM, true)] {
+        let Some(data) = first(metric, field)? else { continue };
+        // A sum may go down too.
+        let kind = if counts && number(data, 3)? == Some(1) { Kind::Counter } else { Kind::Gauge };
+        for point in messages(data, 1) {
+            let point = point?;
+            let Some(value) = value(point)? else { continue };
+            if samples.len() == SAMPLES_MAX || *label_count >= ALL_LABELS_MAX {
+                return Ok(());
+            }
+            let (name, client, labels) = (name.clone(), client.clone(), labels(point, 7)?);
+            *label_count += client.len() + labels.len();
+            samples.push(Sample { name, kind, client, labels, value });
+        }
+    }
+    Ok(())
+}
+
+/// `as_double` or `as_int` of a point.
+fn value(point: &[u8]) -> Result<Option<f64>, Malformed> {
+    let double = number(point, 4)?.map(f64::from_bits);
+    let int = number(point, 6)?.map(|bits| bits.cast_signed() as f64);
+    Ok(double.or(int))
+}
+
+/// The `KeyValue`s in a field, the first ones if there are too many.
+fn labels(bytes: &[u8], field: u64) -> Result<Labels, Malformed> {
+    let mut labels = Labels::new();
+    for pair in messages(bytes, field).take(LABELS_MAX) {
+        let pair = pair?;
+        let (Some(key), Some(value)) = (first(pair, 1)?, first(pair, 2)?) else { continue };
+        if let Some(value) = any_value(value)? {
+            labels.push((shown_label(&text(key)), value));
+        }
+    }
+    Ok(labels)
+}
+
+/// Text, truth or a number; there are lists and maps too, which are no labels.
+fn any_value(bytes: &[u8]) -> Result<Option<String>, Malformed> {
+    let truth = number(bytes, 2)?.map(|value| (value == 1).to_string());
+    let int = number(bytes, 3)?.map(|value| value.cast_signed().to_string());
+    let double = number(bytes, 4)?.map(|value| f64::from_bits(value).to_string());
+    Ok(first(bytes, 1)?.map(text).or(truth).or(int).or(double))
+}
+
+fn messages(bytes: &[u8], field: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
+    fields(bytes).filter_map(move |read| match read {
+        Ok((number, Value::Bytes(message))) if number == field => Some(Ok(message)),
+        Ok(_) => None,
+        Err(malformed) => Some(Err(malformed)),
+    })
+}
+
+fn first(bytes: &[u8], field: u64) -> Result<Option<&[u8]>, Malformed> {
+    messages(bytes, field).next().transpose()
+}
+
+fn number(bytes: &[u8], field: u64) -> Result<Option<u64>, Malformed> {
+    let mut numbers = fields(bytes).filter_map(|read| match read {
+        Ok((number, Value::Number(value))) if number == field => Some(Ok(value)),
+        Ok(_) => None,
+        Err(malformed) => Some(Err(malformed)),
+    });
+    numbers.next().transpose()
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// The name under which `/metrics` has it: nobody can push what looks like the broker's own.
+pub fn shown_name(name: &str) -> String {
+    format!("kafka_client_{}", allowed(name.strip_prefix(PREFIX).unwrap_or(name)))
+}
+
+/// What begins with two underscores is Prometheus' own: `__name__` would be another metric.
+fn shown_label(name: &str) -> String {
+    let name = allowed(name);
+    let name = name.trim_start_matches('_');
+    if name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() {
+        format!("_{name}")
+    } else {
+        name.to_owned()
+    }
+}
+
+/// Prometheus' names have ASCII letters, digits and underscores.
+fn allowed(name: &str) -> String {
+    name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
+}

@@ -1,0 +1,71 @@
+//! Which metrics a client is asked for: all subscriptions of the cluster that match it, together.
+
+use std::collections::BTreeSet;
+
+use broker_common::pattern::Pattern;
+use controller::image::configs::{ConfigResourceType, ConfigsImage, ResourceConfigs};
+use protocol_codec::StrBytes;
+use protocol_codec::records::crc32c;
+
+use super::Client;
+
+/// How often clients push that nobody has said it of, and ask whether there is something to push.
+const DEFAULT_INTERVAL_MS: i32 = 300_000;
+
+/// All metrics there are.
+const ALL: &str = "*";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subscription {
+    /// Another one whenever anything in it is another.
+    pub id: i32,
+    /// Prefixes of names; `*` alone for all; none: nothing is to be pushed.
+    pub metrics: Vec<StrBytes>,
+    pub interval_ms: i32,
+}
+
+/// What the client is asked for.
+pub fn of(configs: &ConfigsImage, client: &Client) -> Subscription {
+    let (mut metrics, mut interval_ms) = (BTreeSet::new(), DEFAULT_INTERVAL_MS);
+    let subscriptions = configs
+        .iter()
+        .filter(|(resource, _)| resource.kind == ConfigResourceType::ClientMetrics)
+        .map(|(_, configs)| configs);
+    for subscription in subscriptions.filter(|subscription| matches(subscription, client)) {
+        metrics.extend(list(subscription, "metrics"));
+        let interval = subscription.get("interval.ms").and_then(|text| text.trim().parse().ok());
+        interval_ms = interval_ms.min(interval.unwrap_or(DEFAULT_INTERVAL_MS));
+    }
+    if metrics.contains(ALL) {
+        metrics = BTreeSet::from([ALL]);
+    }
+    let said = format!("{metrics:?} {interval_ms} {}", client.instance_id);
+    Subscription {
+        id: crc32c(said.as_bytes()).cast_signed(),
+        metrics: metrics.into_iter().map(StrBytes::from).collect(),
+        interval_ms,
+    }
+}
+
+fn list<'a>(configs: &'a ResourceConfigs, name: &str) -> impl Iterator<Item = &'a str> {
+    let text = configs.get(name).map_or("", |text| &**text);
+    text.split(',').map(str::trim).filter(|element| !element.is_empty())
+}
+
+/// Whether every condition of the subscription holds. An expression that cannot be read holds of nobody.
+fn matches(subscription: &ResourceConfigs, client: &Client) -> bool {
+    let holds = |condition: &str| {
+        let Some((selector, expression)) = condition.split_once('=') else { return false };
+        let value = match selector.trim() {
+            "client_instance_id" => client.instance_id.to_string(),
+            "client_id" => client.id.to_string(),
+            "client_software_name" => client.software_name.to_string(),
+            "client_software_version" => client.software_version.to_string(),
+            "client_source_address" => client.address.clone(),
+            "client_source_port" => client.port.to_string(),
+            _ => return false,
+        };
+        Pattern::new(expression.trim()).is_ok_and(|pattern| pattern.matches(&value))
+    };
+    list(subscription, "match").all(holds)
+}

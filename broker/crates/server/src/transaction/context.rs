@@ -1,0 +1,22 @@
+//! The components that write transaction markers and verify transactional writes.
+
+use std::sync::Arc;
+
+use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::transaction::TransactionCoordinator;
+
+use super::holding::HeldBack;
+use crate::metrics::Metrics;
+use crate::node::NodeContext;
+use crate::replication::ReplicaManager;
+
+/// The components that connect the transaction coordinator with partition leaders and group coordinators.
+#[derive(Debug)]
+pub struct TransactionContext {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) transactions: TransactionCoordinator,
+    pub(crate) groups: GroupCoordinator,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) held_back: HeldBack,
+}

@@ -1,0 +1,84 @@
+//! Who keeps others waiting by an open transaction: clients see nothing but empty answers, so the log says
+//! for whom they wait, and until when.
+//!
+//! - [`groups`]: groups that are kept from their offsets
+//! - [`readers`]: consumers with `read_committed` that are kept from records
+
+pub mod groups;
+pub mod readers;
+
+use broker_client::Client;
+use broker_coordinator::transaction::TransactionCoordinator;
+use broker_coordinator::transaction::view::Filter;
+use protocol_codec::messages::{describe_transactions, list_transactions};
+
+use crate::links::link;
+use crate::transaction::context::TransactionContext;
+
+/// All who wait.
+#[derive(Debug, Default)]
+pub struct HeldBack {
+    groups: groups::Waiting,
+    readers: readers::Standing,
+}
+
+impl HeldBack {
+    pub fn readers(&self) -> &readers::Standing {
+        &self.readers
+    }
+}
+
+/// The coordinators of all transactions: any of them may have a producer's.
+struct Coordinators {
+    local: TransactionCoordinator,
+    remote: Vec<Client>,
+}
+
+fn coordinators(context: &TransactionContext) -> Coordinators {
+    let image = context.node.image();
+    let remote = image.brokers.unfenced().filter_map(|one| link(&context.node, one.id)).collect();
+    Coordinators { local: context.transactions.clone(), remote }
+}
+
+/// The transaction of a producer, as its coordinator describes it.
+async fn transaction_of(
+    coordinators: &Coordinators,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let mut found = find_locally(&coordinators.local, producer_id).await;
+    for client in &coordinators.remote {
+        if found.is_some() {
+            break;
+        }
+        found = ask(client, producer_id).await;
+    }
+    found
+}
+
+async fn find_locally(
+    coordinator: &TransactionCoordinator,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let filter = Filter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
+    let listed = coordinator.list(filter).await.ok()?.pop()?;
+    coordinator.describe(vec![listed.transactional_id]).await.pop()
+}
+
+async fn ask(client: &Client, producer_id: i64) -> Option<describe_transactions::TransactionState> {
+    let list = list_transactions::Request {
+        producer_id_filters: vec![producer_id],
+        duration_filter: -1,
+        ..Default::default()
+    };
+    let listed = client.call(0, &list).await.ok()?.transaction_states.pop()?;
+    let transactional_ids = vec![listed.transactional_id];
+    let describe = describe_transactions::Request { transactional_ids };
+    client.call(0, &describe).await.ok()?.transaction_states.pop()
+}
+
+/// Seconds until a coordinator aborts a transaction.
+fn seconds_left(open: &describe_transactions::TransactionState, now_ms: i64, grace_ms: i64) -> i64 {
+    let timeout_ms = i64::from(open.transaction_timeout_ms).saturating_add(grace_ms);
+    let left_ms = open.transaction_start_time_ms.saturating_add(timeout_ms) - now_ms;
+    left_ms.max(0) / 1000
+}

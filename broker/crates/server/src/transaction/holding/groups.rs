@@ -1,0 +1,111 @@
+//! Who keeps a group from its offsets: after a crash, a new process with another transactional id waits for
+//! the transaction of the old one to time out, and sees nothing but empty polls. So the log says whom it
+//! waits for, and until when.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::time::{Duration, Instant};
+
+use broker_coordinator::runtime::owned::owned_str;
+use parking_lot::Mutex;
+use protocol_codec::StrBytes;
+
+use super::{Coordinators, coordinators, seconds_left, transaction_of};
+use crate::transaction::context::TransactionContext;
+
+/// A group waits for a moment whenever another process takes over: that is nothing to tell of.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Who has not asked for so long does not wait any more.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+/// With more groups than this, those before are forgotten.
+const GROUPS_MAX: usize = 1000;
+
+/// The groups that wait, by the hash of the group ID, because an ID can have 32,767 bytes.
+#[derive(Debug, Default)]
+pub struct Waiting(Mutex<HashMap<u64, Group>>);
+
+#[derive(Debug, Clone, Copy)]
+struct Group {
+    since: Instant,
+    asked: Instant,
+    told: bool,
+}
+
+impl Waiting {
+    /// Notes that a group was refused; whether to tell of it now, which is once.
+    fn refused(&self, group: &StrBytes, now: Instant) -> bool {
+        let mut groups = self.0.lock();
+        let hash = groups.hasher().hash_one(group);
+        let known = groups.get_mut(&hash);
+        let Some(known) = known.filter(|one| now - one.asked < FORGOTTEN_AFTER) else {
+            if groups.len() >= GROUPS_MAX {
+                groups.clear();
+            }
+            groups.insert(hash, Group { since: now, asked: now, told: false });
+            return false;
+        };
+        known.asked = now;
+        let is_due = !known.told && now - known.since >= PATIENCE;
+        known.told |= is_due;
+        is_due
+    }
+}
+
+/// Says in the log who holds back a group that was just refused its offset of a partition.
+pub fn tell(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, partition: i32) {
+    if !context.held_back.groups.refused(group, Instant::now()) {
+        return;
+    }
+    let Some(producer_id) = context.groups.holder(group, topic, partition) else { return };
+    let offset = format!("{topic}-{partition}");
+    let (now_ms, grace_ms) =
+        (context.node.clock.wall_ms(), context.node.config().transactions.abort_grace_ms);
+    let waits = Waits { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
+    tokio::spawn(waits.explain(coordinators(context)));
+}
+
+/// A group that waits.
+struct Waits {
+    group: StrBytes,
+    /// Topic and partition.
+    offset: String,
+    /// For whom.
+    producer_id: i64,
+    now_ms: i64,
+    grace_ms: i64,
+}
+
+impl Waits {
+    async fn explain(self, coordinators: Coordinators) {
+        let Self { group, offset, producer_id, now_ms, grace_ms } = self;
+        let Some(open) = transaction_of(&coordinators, producer_id).await else {
+            return tracing::warn!(
+                %group, offset, producer_id,
+                "A group waits for its offsets: a transaction that commits some of them is open, and no \
+                 broker knows it (see barnabas txn open)"
+            );
+        };
+        tracing::warn!(
+            %group, offset, transactional_id = %open.transactional_id, producer_id,
+            state = %open.transaction_state, aborted_in_s = seconds_left(&open, now_ms, grace_ms),
+            "A group waits for its offsets: a transaction that commits some of them is open"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_waits_for_long_is_told_of_once() {
+        let (waiting, group, begun) = (Waiting::default(), "g".into(), Instant::now());
+        let mut told = Vec::new();
+        for ms in [0, 900, 1000, 1100, 20_000, 60_000, 60_500, 61_000] {
+            if waiting.refused(&group, begun + Duration::from_millis(ms)) {
+                told.push(ms);
+            }
+        }
+        assert_eq!(told, [1000, 61_000]);
+    }
+}

@@ -1,0 +1,407 @@
+//! Telling all partitions of a transaction how it has ended: their leaders write a marker.
+//!
+//! A marker is repeated until the leader has it, for as long as this broker coordinates the
+//! transactional id; a second one changes nothing. A partition that is gone needs none, and one that
+//! knows a newer producer or coordinator has its marker already.
+//!
+//! A request can arrive arbitrarily late or twice, when the producer's next transaction has the same epochs.
+//! Each attempt therefore carries a [`MarkerFence`], which lets the leader reject it once a later attempt
+//! has succeeded. That requires the attempts for a transactional ID to be made one at a time ([`turns`]).
+
+mod turns;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use broker_common::callback::surely_called;
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::watchdog;
+use broker_coordinator::group::event::Answer;
+use broker_coordinator::runtime::{Ordered, Reply, parked};
+use broker_coordinator::transaction::event::{Event, Markers};
+use broker_coordinator::transaction::state::Decision;
+use controller::MetadataImage;
+use parking_lot::Mutex;
+use protocol_codec::messages::write_txn_markers::{
+    BarnabasMarkerFence, Request, WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{ErrorCode, StrBytes};
+use storage::{
+    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, together,
+};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use self::turns::Turns;
+use crate::error_mapping::ToErrorCode;
+use crate::links::{Place, ask_leader};
+use crate::replication::{Leadership, Lookup, Partition};
+use crate::transaction::context::TransactionContext;
+
+/// Before a leader is told again that could not be reached, or could not write: the first pause ...
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// ... which doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The version in which brokers of one release tell each other.
+const VERSION: i16 = 2;
+
+/// The next [`MarkerAttempt::sequence`] of this process.
+static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
+
+/// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
+pub type Destination = (Place, Option<MarkerFence>);
+
+/// Does what the coordinator orders, until it stops. To be spawned once.
+pub async fn run(context: Arc<TransactionContext>) {
+    let turns = Arc::new(Mutex::new(Turns::default()));
+    loop {
+        let orders = context.transactions.orders().await;
+        if orders.is_empty() {
+            return;
+        }
+        // As many at a time as there are transactions that end.
+        for ordered in orders {
+            let first = turns.lock().begin(ordered);
+            if let Some(first) = first {
+                tokio::spawn(tell_in_turn(context.clone(), turns.clone(), first));
+            }
+        }
+    }
+}
+
+/// Does what is ordered for a transactional id, one after the other.
+async fn tell_in_turn(
+    context: Arc<TransactionContext>,
+    turns: Arc<Mutex<Turns>>,
+    first: Ordered<Markers>,
+) {
+    let id = first.order.transactional_id.clone();
+    let mut next = Some(first);
+    while let Some(ordered) = next {
+        let is_wanted = || context.transactions.serves(ordered.partition, ordered.shard);
+        until_done(|| tell(context.clone(), ordered.clone()), is_wanted).await;
+        next = turns.lock().next(&id);
+    }
+}
+
+/// Does something again until it ends without a panic, or nobody wants it any more.
+async fn until_done<F>(task: impl Fn() -> F, is_wanted: impl Fn() -> bool)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    while tokio::spawn(task()).await.is_err() && is_wanted() {
+        tokio::time::sleep(PAUSE_MAX).await;
+    }
+}
+
+async fn tell(context: Arc<TransactionContext>, ordered: Ordered<Markers>) {
+    let Ordered { partition, epoch, shard, order } = ordered;
+    let committed = order.decision == Decision::Commit;
+    let end = EndTransaction {
+        producer_id: order.producer.id,
+        producer_epoch: order.producer.epoch,
+        marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
+        version: order.version,
+        fence: None,
+    };
+    let of_topic = |(topic, partitions): (&StrBytes, &std::collections::BTreeSet<i32>)| {
+        let topic = topic.clone();
+        partitions.iter().map(move |index| (topic.clone(), *index)).collect::<Vec<Place>>()
+    };
+    let mut left: Vec<Place> = order.partitions.iter().flat_map(of_topic).collect();
+    let mut pause = PAUSE_MIN;
+    loop {
+        left = tell_leaders(&context, end, left).await;
+        if left.is_empty() {
+            break;
+        }
+        if !context.transactions.serves(partition, shard) {
+            return;
+        }
+        tracing::debug!(transactional_id = %order.transactional_id, ?left, "Markers are sent again");
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+    context.metrics.transactions.ended(committed);
+    let Markers { transactional_id, producer, .. } = order;
+    context.transactions.tell(partition, shard, Event::Finished { transactional_id, producer });
+}
+
+/// Tells each leader once; gives back the partitions that still lack their marker.
+async fn tell_leaders(
+    context: &Arc<TransactionContext>,
+    end: EndTransaction,
+    places: Vec<Place>,
+) -> Vec<Place> {
+    let image = context.node.image();
+    let sequence = NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed);
+    let attempt = MarkerAttempt { broker_epoch: context.node.epoch.get(), sequence };
+    let mut by_leader: BTreeMap<i32, Vec<Destination>> = BTreeMap::new();
+    for (name, index) in places {
+        let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
+        let destination = ((name, index), Some(MarkerFence { target, attempt }));
+        by_leader.entry(leader).or_default().push(destination);
+    }
+    let mut told = JoinSet::new();
+    for (leader, destinations) in by_leader {
+        let context = context.clone();
+        told.spawn(async move {
+            let errors = if leader == context.node.node_id {
+                write_locally(context, end, destinations.clone()).await
+            } else {
+                send(&context, leader, &end, &destinations).await
+            };
+            let places = destinations.into_iter().map(|(place, _)| place).zip(errors);
+            places.filter(|(_, error)| !needs_no_marker(*error)).map(|(place, _)| place).collect()
+        });
+    }
+    let left: Vec<Vec<Place>> = told.join_all().await;
+    left.into_iter().flatten().collect()
+}
+
+/// Runs [`write()`] on its own task, so that the markers can be retried if a hung disk blocks it.
+async fn write_locally(
+    context: Arc<TransactionContext>,
+    end: EndTransaction,
+    destinations: Vec<Destination>,
+) -> Vec<ErrorCode> {
+    let count = destinations.len();
+    let written = watchdog::spawn(async move { write(&context, &end, &destinations).await }).await;
+    written.ok().flatten().unwrap_or_else(|| vec![ErrorCode::KafkaStorageError; count])
+}
+
+/// Returns the leader of a partition and the target of a marker for it, or `None` if the partition does not exist.
+pub(crate) fn marker_target(
+    image: &MetadataImage,
+    topic: &str,
+    index: i32,
+) -> Option<(i32, MarkerTarget)> {
+    let topic = image.topics.by_name(topic)?;
+    let partition = topic.partition(index)?;
+    let target = MarkerTarget {
+        topic_id: topic.id,
+        leader_epoch: partition.leader_epoch,
+        broker_epoch: image.brokers.get(partition.leader).map_or(-1, |leader| leader.epoch),
+    };
+    Some((partition.leader, target))
+}
+
+/// Whether a partition that answers so needs no marker of this transaction any more.
+pub(crate) fn needs_no_marker(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::None | ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced
+    )
+}
+
+/// Has another broker write markers; one error for each partition.
+async fn send(
+    context: &TransactionContext,
+    leader: i32,
+    end: &EndTransaction,
+    destinations: &[Destination],
+) -> Vec<ErrorCode> {
+    let places: Vec<Place> = destinations.iter().map(|(place, _)| place.clone()).collect();
+    let failed = |error: ErrorCode| vec![error; places.len()];
+    let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
+    for (name, index) in &places {
+        match topics.last_mut().filter(|topic| topic.name == *name) {
+            Some(topic) => topic.partition_indexes.push(*index),
+            None => topics.push(WritableTxnMarkerTopic {
+                name: name.clone(),
+                partition_indexes: vec![*index],
+            }),
+        }
+    }
+    let marker = WritableTxnMarker {
+        producer_id: end.producer_id,
+        producer_epoch: end.producer_epoch,
+        transaction_result: end.marker.committed,
+        topics,
+        coordinator_epoch: end.marker.coordinator_epoch,
+        transaction_version: i8::try_from(end.version.0).unwrap_or_default(),
+        barnabas_fences: destinations
+            .iter()
+            .filter_map(|(_, fence)| fence.map(encode_fence))
+            .collect(),
+    };
+    let request = Request { markers: vec![marker] };
+    match ask_leader(&context.node, leader, &places, VERSION, &request).await {
+        Ok(answer) => {
+            let topics = answer.markers.into_iter().flat_map(|marker| marker.topics);
+            let told = topics.flat_map(|topic| {
+                let partitions = topic.partitions.into_iter();
+                partitions.map(move |p| ((topic.name.clone(), p.partition_index), p.error_code))
+            });
+            let told: HashMap<Place, i16> = told.collect();
+            let error_of = |place| {
+                let code = told.get(place).copied();
+                code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
+            };
+            places.iter().map(error_of).collect()
+        }
+        Err(error) => failed(error),
+    }
+}
+
+fn encode_fence(MarkerFence { target, attempt }: MarkerFence) -> BarnabasMarkerFence {
+    BarnabasMarkerFence {
+        topic_id: target.topic_id,
+        leader_epoch: target.leader_epoch,
+        leader_broker_epoch: target.broker_epoch,
+        sender_broker_epoch: attempt.broker_epoch,
+        sequence: attempt.sequence,
+    }
+}
+
+/// Converts a fence from its form in a WriteTxnMarkers request.
+pub fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
+    MarkerFence {
+        target: MarkerTarget {
+            topic_id: fence.topic_id,
+            leader_epoch: fence.leader_epoch,
+            broker_epoch: fence.leader_broker_epoch,
+        },
+        attempt: MarkerAttempt {
+            broker_epoch: fence.sender_broker_epoch,
+            sequence: fence.sequence,
+        },
+    }
+}
+
+/// Writes markers into partitions that are led here, and waits until they are committed; one error for
+/// each partition.
+pub async fn write(
+    context: &TransactionContext,
+    end: &EndTransaction,
+    destinations: &[Destination],
+) -> Vec<ErrorCode> {
+    // All are written before one is waited for.
+    let begin = |(place, fence): &Destination| {
+        begin_write(context, &EndTransaction { fence: *fence, ..*end }, place)
+    };
+    let writing: Vec<_> = together(|| destinations.iter().map(begin).collect());
+    let mut errors = Vec::with_capacity(destinations.len());
+    for written in writing {
+        let error = match written {
+            Ok(Writing::Log(committed)) => committed.await.unwrap_or(ErrorCode::KafkaStorageError),
+            Ok(Writing::Offsets(waiter)) => match parked(Ok(waiter)).await {
+                Ok(Answer::TransactionEnded(ended)) => ended.err().unwrap_or(ErrorCode::None),
+                Ok(_) => ErrorCode::UnknownServerError,
+                Err(error) => as_leader(error),
+            },
+            Err(error) => error,
+        };
+        if matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::DuplicateSequenceNumber) {
+            context.metrics.transactions.stale_marker();
+        }
+        errors.push(error);
+    }
+    errors
+}
+
+/// A marker on its way to the disks.
+enum Writing {
+    Log(oneshot::Receiver<ErrorCode>),
+    /// In a partition of committed offsets, which count from then on.
+    Offsets(oneshot::Receiver<Reply<Answer>>),
+}
+
+/// Returns the log to append `end` to, if this broker is the marker's target and enough replicas are in sync.
+pub(crate) fn log_for_marker<'a>(
+    partition: &'a Partition,
+    broker_epoch: i64,
+    end: &EndTransaction,
+) -> Result<(&'a Arc<Log>, Leadership), ErrorCode> {
+    let (log, leadership) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    let target = MarkerTarget {
+        topic_id: partition.topic_id(),
+        leader_epoch: leadership.epoch,
+        broker_epoch,
+    };
+    if end.fence.is_some_and(|fence| fence.target != target) {
+        // If the metadata of either broker is merely behind, the coordinator's retry succeeds.
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
+        return Err(ErrorCode::NotEnoughReplicas);
+    }
+    Ok((log, leadership))
+}
+
+fn begin_write(
+    context: &TransactionContext,
+    end: &EndTransaction,
+    (topic, index): &Place,
+) -> Result<Writing, ErrorCode> {
+    if watchdog::is_abandoned() {
+        // The disk blocked an earlier marker, and the coordinator has retried all of them since.
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    let topics = context.replicas.topics();
+    let Lookup::Here(partition) = topics.partition(topic, *index) else {
+        return Err(ErrorCode::UnknownTopicOrPartition);
+    };
+    if end.producer_id < 0 || end.producer_epoch < 0 {
+        // Kafka cannot build such a control batch, and it would end no transaction.
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let (log, leadership) = log_for_marker(partition, context.node.epoch.get(), end)?;
+    if **topic == *OFFSETS_TOPIC {
+        // The shard that this would end is loaded anew: what is known to be refused does not get there.
+        log.check_end_transaction(end).map_err(|error| error.error_code())?;
+        let waiter = context.groups.end_transaction(*index, *end).map_err(as_leader)?;
+        return Ok(Writing::Offsets(waiter));
+    }
+    let acks = partition.acks_of_coordinators(context.node.config().durability);
+    let now_ms = context.node.clock.wall_ms();
+    let appended = partition.end_transaction(log, end, leadership.epoch, acks, now_ms);
+    let appended = appended.map_err(|error| error.error_code())?;
+    let (sender, committed) = oneshot::channel();
+    if acks != RequiredAcks::All {
+        let _ = sender.send(ErrorCode::None);
+        return Ok(Writing::Log(committed));
+    }
+    let done =
+        surely_called(move |result: Option<Result<storage::Durable, storage::NotDurable>>| {
+            let _gone = sender.send(match result {
+                Some(Ok(_durable)) => ErrorCode::None,
+                Some(Err(error)) => error.error_code(),
+                None => ErrorCode::KafkaStorageError,
+            });
+        });
+    log.when_committed(appended.last_offset + 1, leadership.epoch, Box::new(done));
+    Ok(Writing::Log(committed))
+}
+
+/// A coordinator's error as that of the leader that it is.
+fn as_leader(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
+        error => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU32;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_leaves_nothing_undone_that_is_wanted() {
+        for (is_wanted, expected) in [(true, 3), (false, 1)] {
+            let tried = Arc::new(AtomicU32::new(0));
+            let task = || {
+                let tried = tried.clone();
+                async move { assert_eq!(tried.fetch_add(1, Ordering::Relaxed), 2, "not yet") }
+            };
+            until_done(task, || is_wanted).await;
+            assert_eq!(tried.load(Ordering::Relaxed), expected);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! One at a time for each transactional id: who tells the partitions how its transaction has ended.
+//!
+//! A coordinator that is loaded again orders again what it had ordered, while the first order may still be
+//! on its way. Of what waits only the newest order counts: the shards of the others have ended.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
+use broker_coordinator::runtime::Ordered;
+use broker_coordinator::transaction::event::Markers;
+use protocol_codec::StrBytes;
+
+/// The ids whose partitions are being told, with what was ordered meanwhile.
+#[derive(Debug, Default)]
+pub(super) struct Turns(HashMap<StrBytes, Option<Ordered<Markers>>>);
+
+impl Turns {
+    /// Gives the order back if it can be done now.
+    pub(super) fn begin(&mut self, ordered: Ordered<Markers>) -> Option<Ordered<Markers>> {
+        match self.0.entry(ordered.order.transactional_id.clone()) {
+            Entry::Vacant(free) => {
+                free.insert(None);
+                Some(ordered)
+            }
+            Entry::Occupied(mut busy) => {
+                busy.insert(Some(ordered));
+                None
+            }
+        }
+    }
+
+    /// What comes next for an id, now that its last order is done.
+    pub(super) fn next(&mut self, transactional_id: &StrBytes) -> Option<Ordered<Markers>> {
+        let next = self.0.get_mut(transactional_id).and_then(Option::take);
+        if next.is_none() {
+            self.0.remove(transactional_id);
+        }
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
+    use protocol_codec::ErrorCode;
+    use storage::TransactionVersion;
+
+    use super::*;
+    use broker_coordinator::runtime::Now;
+    use broker_coordinator::runtime::log::AppendError;
+    use broker_coordinator::runtime::log::memory::MemoryLog;
+    use broker_coordinator::transaction::api::Begun;
+    use broker_coordinator::transaction::event::{Add, End, Event, Init};
+    use broker_coordinator::transaction::state::{Decision, EPOCH_LAST, Partitions};
+    use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
+
+    fn init(id: &'static str) -> Init {
+        let (transactional_id, new_producer_id) = (id.into(), Some(7));
+        Init { transactional_id, timeout_ms: 60_000, producer: None, new_producer_id }
+    }
+
+    fn coordinator(log: &Arc<MemoryLog>) -> TransactionCoordinator {
+        let config = TransactionConfig {
+            timeout_ms_max: 900_000,
+            abort_grace_ms: 10_000,
+            id_expiration_ms: i64::MAX,
+            cleanup_interval_ms: 3_600_000,
+            topic_partitions: 1,
+            record_bytes_max: 1_000_000,
+            epoch_last: EPOCH_LAST,
+            budget: Arc::default(),
+        };
+        let clock = Arc::new(|| Now { ms: 0, wall_ms: 1_000_000 });
+        let coordinator = TransactionCoordinator::new(config, Arc::clone(log) as _, clock);
+        tokio::spawn(coordinator.clone().run());
+        coordinator.elected(0, 0);
+        coordinator
+    }
+
+    /// A concurrent attempt with a higher number would pass the fence and end the next transaction.
+    #[tokio::test]
+    async fn a_transaction_is_finished_only_by_who_was_told_last() {
+        let log = Arc::new(MemoryLog::default());
+        let coordinator = coordinator(&log);
+        let Ok(Begun::As(producer)) = coordinator.init(init("t")).await else { panic!("no id") };
+        let partitions = Partitions::from([("a".into(), BTreeSet::from([0]))]);
+        let add = Add { transactional_id: "t".into(), producer, partitions };
+        assert_eq!(coordinator.add(add).await, ErrorCode::None);
+        let end = End {
+            transactional_id: "t".into(),
+            producer,
+            decision: Decision::Commit,
+            version: TransactionVersion::default(),
+            new_producer_id: None,
+        };
+        let ending = tokio::spawn({
+            let coordinator = coordinator.clone();
+            async move { coordinator.end(end).await }
+        });
+        let first = coordinator.orders().await.remove(0);
+
+        // Another id's write fails, and the partition is loaded again in the same epoch.
+        log.fail_next(AppendError::NotReplicated);
+        assert_eq!(coordinator.init(init("u")).await, Err(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(ending.await.unwrap(), Err(ErrorCode::CoordinatorNotAvailable));
+        let again = coordinator.orders().await.remove(0);
+        assert_eq!((&again.order, again.epoch), (&first.order, first.epoch));
+
+        let state = async || {
+            coordinator.describe(vec!["t".into()]).await.remove(0).transaction_state.to_string()
+        };
+        let finished = || Event::Finished { transactional_id: "t".into(), producer };
+        assert!(!coordinator.serves(0, first.shard));
+        coordinator.tell(0, first.shard, finished());
+        assert_eq!(state().await, "PrepareCommit");
+
+        let (mut turns, last) = (Turns::default(), again.shard);
+        let first = turns.begin(first).unwrap();
+        assert!(turns.begin(again).is_none(), "the first is not done");
+        let again = turns.next(&first.order.transactional_id).unwrap();
+        assert_eq!(again.shard, last);
+        assert!(turns.next(&again.order.transactional_id).is_none());
+        coordinator.tell(0, last, finished());
+        assert_eq!(state().await, "CompleteCommit");
+        assert!(turns.begin(again).is_some());
+        coordinator.stop();
+    }
+}

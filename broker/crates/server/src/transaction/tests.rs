@@ -1,0 +1,108 @@
+//! Asked over the network: what the configuration changes, and the offsets of a fenced producer.
+
+use broker_client::{Client, ClientConfig};
+use broker_common::address::Address;
+use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{
+    add_offsets_to_txn, create_topics, find_coordinator, init_producer_id, txn_offset_commit,
+};
+
+use crate::run::testing::TestNode;
+
+const ID: &str = "t";
+const TIMEOUT_MS: i32 = 60_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topic_is_made_and_timeouts_are_allowed_as_configured() {
+    let node = TestNode::start(&[
+        "transaction.state.log.num.partitions=3",
+        "transaction.state.log.min.isr=2",
+        "transaction.state.log.segment.bytes=2000000",
+        "transaction.max.timeout.ms=5000",
+    ])
+    .await;
+    let address = Address::new("127.0.0.1", node.address().port());
+    let client = Client::connect(address, ClientConfig::default());
+    let coordinator_keys = vec![ID.into()];
+    let find = find_coordinator::Request { key_type: 1, coordinator_keys, ..Default::default() };
+    while client.call(4, &find).await.unwrap().coordinators[0].error_code != 0 {}
+    let (broker, image) = (node.broker(), node.broker().image());
+    let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC).unwrap();
+    assert_eq!(topic.partition_count(), 3);
+    let config = broker.config().topic_log_config(&image.configs, TRANSACTION_STATE_TOPIC);
+    assert_eq!((config.segment_bytes, config.min_insync_replicas), (2_000_000, 2));
+
+    let mut init = init_producer_id::Request {
+        transactional_id: Some(ID.into()),
+        transaction_timeout_ms: 5_001,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    let answer = client.call(5, &init).await.unwrap();
+    assert_eq!(answer.error_code, ErrorCode::InvalidTransactionTimeout.code());
+    init.transaction_timeout_ms = 5_000;
+    // The only replica is enough, whatever `transaction.state.log.min.isr` asks for.
+    assert_eq!(client.call(5, &init).await.unwrap().error_code, 0);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_of_a_fenced_producer_are_refused_and_their_group_goes_on() {
+    let node = TestNode::start(&["offsets.topic.num.partitions=1"]).await;
+    let address = Address::new("127.0.0.1", node.address().port());
+    let client = Client::connect(address, ClientConfig::default());
+    for (key_type, key) in [(0, "g"), (1, ID)] {
+        let coordinator_keys = vec![key.into()];
+        let find = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };
+        while client.call(4, &find).await.unwrap().coordinators[0].error_code != 0 {}
+    }
+    let (name, num_partitions, replication_factor) = ("t".into(), 1, 1);
+    let topic = create_topics::CreatableTopic {
+        name,
+        num_partitions,
+        replication_factor,
+        ..Default::default()
+    };
+    let create = create_topics::Request { topics: vec![topic], ..Default::default() };
+    assert_eq!(client.call(5, &create).await.unwrap().topics[0].error_code, 0);
+
+    let init = init_producer_id::Request {
+        transactional_id: Some(ID.into()),
+        transaction_timeout_ms: TIMEOUT_MS,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    let old = client.call(5, &init).await.unwrap();
+    let add = add_offsets_to_txn::Request {
+        transactional_id: ID.into(),
+        producer_id: old.producer_id,
+        producer_epoch: old.producer_epoch,
+        group_id: "g".into(),
+    };
+    assert_eq!(client.call(3, &add).await.unwrap().error_code, 0);
+    let partition = txn_offset_commit::TxnOffsetCommitRequestPartition::default();
+    let topic = txn_offset_commit::TxnOffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let commit = txn_offset_commit::Request {
+        transactional_id: ID.into(),
+        group_id: "g".into(),
+        producer_id: old.producer_id,
+        producer_epoch: old.producer_epoch,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let commit = async || {
+        let answer = client.call(3, &commit).await.unwrap();
+        ErrorCode::from_code(answer.topics[0].partitions[0].error_code)
+    };
+    assert_eq!(commit().await, Some(ErrorCode::None));
+    assert_eq!(client.call(5, &init).await.unwrap().error_code, 0);
+    for _ in 0..2 {
+        assert_eq!(commit().await, Some(ErrorCode::InvalidProducerEpoch));
+    }
+    node.stop().await;
+}

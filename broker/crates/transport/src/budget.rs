@@ -1,0 +1,277 @@
+//! The memory that requests may take together.
+//!
+//! The budget is a quarter of the machine's memory or of the container's limit (or
+//! `queued.max.request.bytes`). Half of it is for the buffers that small requests come in, so that
+//! large ones never keep them out; the other half is for large frames, as their bytes come. A
+//! connection that finds no room does not read its socket until some is given back, so that TCP slows
+//! the clients down and nothing is refused. A large frame may go beyond the room, so that
+//! frames that have come in part do not wait for each other for ever.
+//!
+//! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`], which limits
+//! one principal to three quarters of the room and to one of the two frames that may exceed it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use broker_security::context::ConnectionInfo;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::per_principal::PerPrincipal;
+
+/// The unit of account of large frames.
+pub(super) const UNIT_BYTES: usize = 1024;
+
+/// The least budget: below it a node could not take requests of ordinary size.
+const BUDGET_BYTES_MIN: u64 = 16 << 20;
+
+/// A large frame is given this part of what is free above half of the room before its bytes have come:
+/// nearly all frames get a whole buffer at once then, and however many only announce their bytes,
+/// room is left.
+const FREE_ROOM_DIVISOR: usize = 64;
+
+/// The number of frames, from different principals, that may exceed the room at the same time.
+const FRAMES_BEYOND_ROOM: usize = 2;
+
+/// Memory for requests, shared by all connections.
+#[derive(Clone, Debug)]
+pub struct MemoryBudget {
+    buffers: Arc<Semaphore>,
+    buffers_max: usize,
+    room: Arc<Semaphore>,
+    room_units: u32,
+    /// One permit for each frame that may exceed the room.
+    beyond: Arc<Semaphore>,
+    /// How many connections wait for any of it.
+    waiting: Arc<AtomicUsize>,
+    /// The part of the room that this handle may use.
+    share: Arc<Share>,
+    shares: Arc<PerPrincipal<Share>>,
+}
+
+/// The limits of one principal. Its permits are acquired before those of the whole budget, so that the principal's waiting
+/// frames queue behind each other and not in front of other principals' frames.
+#[derive(Debug)]
+struct Share {
+    room: Arc<Semaphore>,
+    beyond: Arc<Semaphore>,
+}
+
+impl Share {
+    fn new(room_units: u32) -> Self {
+        let room = Arc::new(Semaphore::new(room_units as usize));
+        Self { room, beyond: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// One who waits for memory, counted while it does.
+pub(super) struct Waiting<'a>(&'a AtomicUsize);
+
+/// Room for a large frame or a part of it; given back on drop.
+#[derive(Debug)]
+pub struct Reservation {
+    _permits: [OwnedSemaphorePermit; 2],
+    /// Keeps the share in use, so that a principal does not get a new one by reconnecting.
+    _share: Arc<Share>,
+    /// The frame needs no more, whatever its size.
+    pub is_beyond: bool,
+}
+
+impl MemoryBudget {
+    pub fn new(bytes: u64) -> Self {
+        let half = bytes.max(BUDGET_BYTES_MIN) / 2;
+        let units = (half / UNIT_BYTES as u64).min(u64::from(u32::MAX >> 3));
+        let room_units = u32::try_from(units).unwrap_or(u32::MAX >> 3);
+        let buffers_max = room_units as usize / (SMALL_BUFFER_BYTES / UNIT_BYTES);
+        Self {
+            buffers: Arc::new(Semaphore::new(buffers_max)),
+            buffers_max,
+            room: Arc::new(Semaphore::new(room_units as usize)),
+            room_units,
+            beyond: Arc::new(Semaphore::new(FRAMES_BEYOND_ROOM)),
+            waiting: Arc::default(),
+            share: Arc::new(Share::new(room_units)),
+            shares: Arc::new(PerPrincipal::new()),
+        }
+    }
+
+    /// Returns a handle to this budget that is limited to the share of the connection's current principal.
+    #[must_use]
+    pub fn share_of(&self, connection: &ConnectionInfo) -> Self {
+        let share = self.shares.get(connection, || Share::new(self.room_units / 4 * 3));
+        Self { share, ..self.clone() }
+    }
+
+    /// A quarter of what this process may use.
+    pub fn of_machine() -> Self {
+        Self::new(memory_limit() / 4)
+    }
+
+    /// What is in use, in bytes.
+    pub fn used_bytes(&self) -> usize {
+        let buffers = self.buffers_max - self.buffers.available_permits();
+        let units = self.room_units as usize - self.room.available_permits();
+        buffers * SMALL_BUFFER_BYTES + units * UNIT_BYTES
+    }
+
+    /// The room for what is large, in bytes.
+    pub fn room_bytes(&self) -> usize {
+        self.room_units as usize * UNIT_BYTES
+    }
+
+    /// Less than half of that room is free.
+    pub fn is_short_of_room(&self) -> bool {
+        self.room.available_permits() < self.room_units as usize / 2
+    }
+
+    /// Somebody waits for memory: who holds some and does not use it is in the way.
+    pub fn is_wanted(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
+    }
+
+    /// Waits for a buffer for small requests. It is given back on drop.
+    pub async fn buffer(&self) -> OwnedSemaphorePermit {
+        let _waiting = Waiting::new(&self.waiting);
+        match self.buffers.clone().acquire_owned().await {
+            Ok(permit) => permit,
+            // The semaphore is never closed.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// As [`MemoryBudget::buffer`], if there is one now.
+    pub fn try_buffer(&self) -> Option<OwnedSemaphorePermit> {
+        self.buffers.clone().try_acquire_owned().ok()
+    }
+
+    /// Less than half of the buffers are free: who waits for its client should hold none.
+    pub fn is_short_of_buffers(&self) -> bool {
+        self.buffers.available_permits() < self.buffers_max / 2
+    }
+
+    /// For how many bytes a frame gets room next: as many as have come, or more while much is free.
+    pub fn next_part(&self, arrived: usize, missing: usize) -> usize {
+        let free =
+            (self.room.available_permits() * UNIT_BYTES).saturating_sub(self.room_bytes() / 2);
+        missing.min(arrived.max(free / FREE_ROOM_DIVISOR))
+    }
+
+    /// Waits for room, or until this frame is the one that may go beyond it.
+    pub async fn reserve(&self, bytes: usize) -> Reservation {
+        let _waiting = Waiting::new(&self.waiting);
+        let room = acquire_both(&self.share.room, &self.room, units(bytes));
+        let beyond = acquire_both(&self.share.beyond, &self.beyond, 1);
+        tokio::select! {
+            biased;
+            Some(permits) = room => self.reservation(permits, false),
+            Some(permits) = beyond => self.reservation(permits, true),
+            // The semaphores are never closed.
+            else => std::future::pending().await,
+        }
+    }
+
+    /// Room, if there is enough now.
+    pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+        let share = self.share.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        let total = self.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        Some(self.reservation([share, total], false))
+    }
+
+    fn reservation(&self, permits: [OwnedSemaphorePermit; 2], is_beyond: bool) -> Reservation {
+        Reservation { _permits: permits, _share: self.share.clone(), is_beyond }
+    }
+}
+
+/// Acquires `count` permits from `share` and then from `total`. Returns `None` if a semaphore is closed.
+async fn acquire_both(
+    share: &Arc<Semaphore>,
+    total: &Arc<Semaphore>,
+    count: u32,
+) -> Option<[OwnedSemaphorePermit; 2]> {
+    let share = share.clone().acquire_many_owned(count).await.ok()?;
+    let total = total.clone().acquire_many_owned(count).await.ok()?;
+    Some([share, total])
+}
+
+impl<'a> Waiting<'a> {
+    pub(super) fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Returns the number of semaphore permits for `bytes`, rounded up.
+pub(super) fn units(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
+}
+
+/// What this process may use: the smaller of the machine's memory and its cgroup's limit.
+pub fn memory_limit() -> u64 {
+    let machine = read_machine_memory().unwrap_or(1 << 30);
+    let cgroup = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
+        .iter()
+        .find_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok());
+    cgroup.map_or(machine, |limit| limit.min(machine))
+}
+
+fn read_machine_memory() -> Option<u64> {
+    let meminfo = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = meminfo.lines().find(|line| line.starts_with("MemTotal:"))?;
+    let kib: u64 = line.split_ascii_whitespace().nth(1)?.parse().ok()?;
+    Some(kib * 1024)
+}
+
+/// A connection's own buffer, which holds several small requests.
+pub const SMALL_BUFFER_BYTES: usize = 128 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether this is ready at once.
+    async fn is_ready<T>(future: impl Future<Output = T>) -> bool {
+        tokio::select! {
+            biased;
+            _ = future => true,
+            () = std::future::ready(()) => false,
+        }
+    }
+
+    #[tokio::test]
+    async fn one_frame_goes_beyond_the_room_and_others_wait() {
+        let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
+        let all = BUDGET_BYTES_MIN as usize / 2;
+        let first = budget.reserve(all).await;
+        assert!(!first.is_beyond && budget.try_reserve(1).is_none());
+        let beyond = budget.reserve(100 * all).await;
+        assert!(beyond.is_beyond);
+        assert!(!is_ready(budget.reserve(1)).await);
+        assert!(is_ready(budget.buffer()).await, "small requests have room of their own");
+        assert!(!budget.is_wanted(), "nobody waits any more");
+        let mut waiting = Box::pin(budget.reserve(1));
+        assert!(!is_ready(&mut waiting).await && budget.is_wanted());
+        drop(waiting);
+        drop(beyond);
+        assert!(is_ready(budget.reserve(1)).await);
+        drop(first);
+        assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[test]
+    fn announced_bytes_leave_room_for_others() {
+        let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
+        let announce = |_| budget.try_reserve(budget.next_part(1, 100 << 20)).unwrap();
+        let _held: Vec<_> = (0..FREE_ROOM_DIVISOR).map(announce).collect();
+        assert!(budget.try_reserve(BUDGET_BYTES_MIN as usize / 8).is_some());
+    }
+
+    #[test]
+    fn the_machine_has_memory() {
+        assert!(MemoryBudget::of_machine().buffers_max >= 64);
+    }
+}

@@ -1,0 +1,450 @@
+//! Frames in: what a connection has received and not yet handed on.
+//!
+//! Small frames are parsed out of one buffer that holds several of them; they leave as slices of
+//! it. A larger frame gets a buffer of its own, which grows as its bytes arrive: an announced length
+//! alone costs next to nothing. An idle connection holds no buffer.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::budget::SMALL_BUFFER_BYTES;
+use super::budget::{MemoryBudget, Reservation};
+use super::buffers::{BufferPool, FrameBuffer};
+
+/// The length in front of every frame.
+const LENGTH_BYTES: usize = 4;
+
+/// Frames up to this size, length included, are read into the connection's own buffer.
+const SMALL_FRAME_BYTES_MAX: usize = 80 << 10;
+
+/// Why what a client sends is no sequence of frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FrameError {
+    #[error("Invalid receive (size = {0})")]
+    Negative(i32),
+    #[error(
+        "Invalid receive (size = {size} larger than {max}, socket.request.max.bytes or, before authentication, sasl.server.max.receive.size)"
+    )]
+    TooLarge { size: usize, max: usize },
+}
+
+/// The receiving side of one connection.
+#[derive(Debug)]
+pub struct Input {
+    pool: Arc<BufferPool>,
+    budget: MemoryBudget,
+    frame_bytes_max: usize,
+    small: Option<(BytesMut, Held)>,
+    large: Option<LargeFrame>,
+}
+
+/// What of the memory budget the small frames hold.
+#[derive(Debug)]
+enum Held {
+    Buffer {
+        _permit: OwnedSemaphorePermit,
+    },
+    /// Room for the bytes that have arrived, and no more.
+    Bytes {
+        _room: Reservation,
+    },
+    /// The connection waits for room for a large frame, or takes its memory from elsewhere now.
+    Nothing,
+}
+
+/// What must be had before more can be read.
+#[derive(Clone, Copy, Debug)]
+enum Missing {
+    Buffer,
+    /// For so many bytes of a large frame.
+    Room(usize),
+}
+
+#[derive(Debug)]
+struct LargeFrame {
+    buffer: FrameBuffer,
+    len: usize,
+    /// How much of it there is room for.
+    room: usize,
+}
+
+impl Input {
+    pub fn new(pool: Arc<BufferPool>, budget: MemoryBudget, frame_bytes_max: usize) -> Self {
+        Self { pool, budget, frame_bytes_max, small: None, large: None }
+    }
+
+    /// From now on frames may be so large, and take their memory from there. A large one that has begun
+    /// keeps what it has.
+    pub fn set_limits(&mut self, budget: MemoryBudget, frame_bytes_max: usize) {
+        self.frame_bytes_max = frame_bytes_max;
+        self.budget = budget;
+        if let Some((_, held)) = &mut self.small {
+            // The next read asks for it anew; who is never idle would keep it for ever.
+            *held = Held::Nothing;
+        }
+    }
+
+    /// Somebody waits for memory of the kind that this connection holds.
+    pub fn is_memory_wanted(&self) -> bool {
+        self.budget.is_wanted()
+    }
+
+    /// The next frame, if it has arrived whole, without its length.
+    pub fn arrived(&self) -> Result<Option<&[u8]>, FrameError> {
+        if let Some(large) = &self.large {
+            return Ok((large.buffer.bytes.len() == large.len).then_some(&large.buffer.bytes));
+        }
+        let Some(len) = self.announced()? else { return Ok(None) };
+        let Some((small, _)) = &self.small else { return Ok(None) };
+        Ok(small.get(LENGTH_BYTES..LENGTH_BYTES + len))
+    }
+
+    /// Takes the next frame that has arrived whole, without its length.
+    pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+        let Some(len) = self.arrived()?.map(<[u8]>::len) else { return Ok(None) };
+        if let Some(large) = self.large.take() {
+            return Ok(Some(large.buffer.freeze()));
+        }
+        let Some((small, _)) = &mut self.small else { return Ok(None) };
+        let frame = small.split_to(LENGTH_BYTES + len).freeze();
+        Ok(Some(frame.slice(LENGTH_BYTES..)))
+    }
+
+    /// True when there is a frame or the beginning of one.
+    pub fn is_within_frame(&self) -> bool {
+        self.large.is_some() || self.small.as_ref().is_some_and(|(small, _)| !small.is_empty())
+    }
+
+    /// How much of a large frame has come and holds room that others may wait for.
+    pub fn large_frame_bytes(&self) -> Option<usize> {
+        self.large.as_ref().map(|large| large.buffer.bytes.len())
+    }
+
+    /// True when reading on takes room for a large frame.
+    pub fn needs_room(&self) -> bool {
+        matches!(self.missing(), Ok(Some(Missing::Room(_))))
+    }
+
+    /// The first four bytes that wait to be parsed.
+    pub fn first_bytes(&self) -> Option<[u8; LENGTH_BYTES]> {
+        let (small, _) = self.small.as_ref()?;
+        small.first_chunk().copied()
+    }
+
+    /// Makes room for what comes, waiting for the memory budget.
+    pub async fn prepare(&mut self) -> Result<(), FrameError> {
+        while let Some(missing) = self.missing()? {
+            match missing {
+                Missing::Buffer => {
+                    let permit = self.budget.buffer().await;
+                    self.hold_buffer(permit);
+                }
+                Missing::Room(bytes) => {
+                    // Who waits for room is not in the way of small requests.
+                    if let Some((_, held)) = &mut self.small {
+                        *held = Held::Nothing;
+                    }
+                    let reservation = self.budget.reserve(bytes).await;
+                    self.grow(bytes, reservation);
+                }
+            }
+        }
+        self.make_room();
+        Ok(())
+    }
+
+    /// As [`Input::prepare`], without waiting. False: the budget is used up.
+    pub fn try_prepare(&mut self) -> Result<bool, FrameError> {
+        while let Some(missing) = self.missing()? {
+            match missing {
+                Missing::Buffer => {
+                    let Some(permit) = self.budget.try_buffer() else { return Ok(false) };
+                    self.hold_buffer(permit);
+                }
+                Missing::Room(bytes) => {
+                    let Some(room) = self.budget.try_reserve(bytes) else { return Ok(false) };
+                    self.grow(bytes, room);
+                }
+            }
+        }
+        self.make_room();
+        Ok(true)
+    }
+
+    fn missing(&self) -> Result<Option<Missing>, FrameError> {
+        if let Some(LargeFrame { buffer, len, room }) = &self.large {
+            let arrived = buffer.bytes.len();
+            let is_full = arrived == *room && arrived < *len;
+            let next = || Missing::Room(self.budget.next_part(arrived, len - arrived));
+            return Ok(is_full.then(next));
+        }
+        let Some((small, held)) = &self.small else { return Ok(Some(Missing::Buffer)) };
+        if let Some(len) = self.announced()?
+            && len + LENGTH_BYTES > SMALL_FRAME_BYTES_MAX
+            && small.len() >= SMALL_FRAME_BYTES_MAX
+        {
+            // What has arrived moves there, and as much again has room.
+            return Ok(Some(Missing::Room(self.budget.next_part(2 * small.len(), len))));
+        }
+        Ok((!matches!(held, Held::Buffer { .. })).then_some(Missing::Buffer))
+    }
+
+    fn hold_buffer(&mut self, permit: OwnedSemaphorePermit) {
+        let held = Held::Buffer { _permit: permit };
+        match &mut self.small {
+            Some((_, before)) => *before = held,
+            None => self.small = Some((self.pool.take_small(), held)),
+        }
+    }
+
+    /// Gives the large frame that arrives room for `bytes` more.
+    fn grow(&mut self, bytes: usize, reservation: Reservation) {
+        let is_beyond = reservation.is_beyond;
+        if let Some(LargeFrame { buffer, len, room }) = &mut self.large {
+            *room = if is_beyond { *len } else { *room + bytes };
+            buffer.bytes.reserve(*room - buffer.bytes.len());
+            buffer.reservations.push(reservation);
+            return;
+        }
+        let Some(len) = self.announced().ok().flatten() else { return };
+        let Some((small, _)) = &mut self.small else { return };
+        let room = if is_beyond { len } else { bytes };
+        let mut buffer = self.pool.take_large(room);
+        buffer.reservations.push(reservation);
+        // What lies behind the frame stays.
+        small.advance(LENGTH_BYTES);
+        let beginning = small.split_to(small.len().min(len));
+        buffer.bytes.extend_from_slice(&beginning);
+        drop(beginning);
+        self.large = Some(LargeFrame { buffer, len, room });
+        self.release_if_empty();
+    }
+
+    fn make_room(&mut self) {
+        if self.large.is_some() {
+            return;
+        }
+        let needed = self.announced().ok().flatten().unwrap_or(0) + LENGTH_BYTES;
+        let Some((small, _)) = &mut self.small else { return };
+        if needed > SMALL_FRAME_BYTES_MAX || small.capacity() < needed.max(SMALL_BUFFER_BYTES / 2) {
+            make_room(small, SMALL_BUFFER_BYTES, &self.pool);
+        }
+    }
+
+    /// Waits for what the client sends, and reads up to the room that [`Input::prepare`] made. 0: it
+    /// closed its side.
+    pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        if let Some(LargeFrame { buffer, room, .. }) = &mut self.large {
+            let missing = *room - buffer.bytes.len();
+            return stream.read_buf(&mut (&mut buffer.bytes).limit(missing)).await;
+        }
+        let Some((small, _)) = &mut self.small else {
+            // Nothing was prepared.
+            return std::future::pending().await;
+        };
+        // Never more than one large frame's beginning: the rest is read where it stays.
+        let room = small.capacity() - small.len();
+        stream.read_buf(&mut small.limit(room)).await
+    }
+
+    /// Gives the buffer back before a wait for the client or for an answer. While buffers are short,
+    /// what is in it moves to memory of its size.
+    pub fn release(&mut self) {
+        self.release_if_empty();
+        let Some((small, held @ Held::Buffer { .. })) = &mut self.small else { return };
+        if self.budget.is_short_of_buffers()
+            && let Some(room) = self.budget.try_reserve(small.len())
+        {
+            let bytes = BytesMut::from(&small[..]);
+            *held = Held::Bytes { _room: room };
+            self.pool.give_small(std::mem::replace(small, bytes));
+        }
+    }
+
+    fn release_if_empty(&mut self) {
+        if let Some((small, _held)) = self.small.take_if(|(small, _)| small.is_empty()) {
+            self.pool.give_small(small);
+        }
+    }
+
+    /// Forgets the frame that has begun: its end will not come.
+    pub fn abandon(&mut self) {
+        self.large = None;
+        if let Some((small, _held)) = self.small.take() {
+            self.pool.give_small(small);
+        }
+    }
+
+    /// The length of the next frame, if its four bytes are there.
+    fn announced(&self) -> Result<Option<usize>, FrameError> {
+        let Some(first) = self.first_bytes() else { return Ok(None) };
+        let size = i32::from_be_bytes(first);
+        let len = usize::try_from(size).map_err(|_| FrameError::Negative(size))?;
+        if len > self.frame_bytes_max {
+            return Err(FrameError::TooLarge { size: len, max: self.frame_bytes_max });
+        }
+        Ok(Some(len))
+    }
+}
+
+/// Gives `buffer` a capacity of `capacity` bytes from its first byte on. Where slices of it are
+/// still in use, what is left of it moves to another buffer.
+fn make_room(buffer: &mut BytesMut, capacity: usize, pool: &BufferPool) {
+    if buffer.capacity() >= capacity || buffer.try_reclaim(capacity - buffer.len()) {
+        return;
+    }
+    let mut fresh = pool.take_small();
+    fresh.extend_from_slice(buffer);
+    pool.give_small(std::mem::replace(buffer, fresh));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+    use tokio::net::TcpStream;
+
+    async fn pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap());
+        let (client, server) = tokio::join!(client, listener.accept());
+        (client.unwrap(), server.unwrap().0)
+    }
+
+    fn input(frame_bytes_max: usize) -> Input {
+        Input::new(Arc::default(), MemoryBudget::new(32 << 20), frame_bytes_max)
+    }
+
+    async fn receive(input: &mut Input, stream: &mut TcpStream) -> Result<Bytes, FrameError> {
+        loop {
+            if let Some(frame) = input.next_frame()? {
+                return Ok(frame);
+            }
+            input.prepare().await?;
+            assert_ne!(input.read(stream).await.unwrap(), 0, "closed");
+        }
+    }
+
+    #[tokio::test]
+    async fn frames_of_all_sizes_come_out_as_they_went_in() {
+        let (mut client, mut server) = pair().await;
+        let sizes = [0, 1, 5, 70_000, 79_000, 81_919, 81_920, 200_000, 3, 3_000_000, 9, 100_000];
+        let frames: Vec<Vec<u8>> = (0_u8..)
+            .zip(sizes)
+            .map(|(seed, size)| (0..size).map(|i| seed.wrapping_add((i % 251) as u8)).collect())
+            .collect();
+        let sent = frames.clone();
+        let writer = tokio::spawn(async move {
+            for frame in &sent {
+                client.write_all(&(frame.len() as u32).to_be_bytes()).await.unwrap();
+                client.write_all(frame).await.unwrap();
+            }
+            client
+        });
+        let mut input = input(4 << 20);
+        // Some are kept, so that their buffers cannot be used again.
+        let mut kept = Vec::new();
+        for frame in &frames {
+            let received = receive(&mut input, &mut server).await.unwrap();
+            assert!(received == frame, "frame of {} bytes", frame.len());
+            if kept.len() < 6 {
+                kept.push(received);
+            }
+        }
+        for (kept, frame) in kept.iter().zip(&frames) {
+            assert!(kept == frame);
+        }
+        writer.await.unwrap();
+        input.release();
+        assert!(input.small.is_none());
+        drop(kept);
+        assert_eq!(input.budget.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn frames_as_large_as_the_whole_budget_get_through() {
+        let budget = MemoryBudget::new(16 << 20);
+        let frame_bytes = (16 << 20) + 1;
+        let receive_one = async || {
+            let (mut client, mut server) = pair().await;
+            let writer = tokio::spawn(async move {
+                client.write_all(&(frame_bytes as u32).to_be_bytes()).await.unwrap();
+                client.write_all(&vec![7; frame_bytes]).await.unwrap();
+                client.write_all(&[0, 0, 0, 1, 9]).await.unwrap();
+                client
+            });
+            let mut input = Input::new(Arc::default(), budget.clone(), 32 << 20);
+            assert_eq!(receive(&mut input, &mut server).await.unwrap().len(), frame_bytes);
+            assert_eq!(receive(&mut input, &mut server).await.unwrap(), [9][..]);
+            writer.await.unwrap();
+        };
+        // Both want all there is at the same time, and each has a part of it.
+        let both = async { tokio::join!(receive_one(), receive_one()) };
+        tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
+        assert_eq!(budget.used_bytes(), 0);
+    }
+
+    /// What a connection holds after the client has sent `bytes` and nothing more.
+    async fn begin(budget: &MemoryBudget, bytes: &[u8]) -> (TcpStream, Input) {
+        let (mut client, mut server) = pair().await;
+        client.write_all(bytes).await.unwrap();
+        let mut input = Input::new(Arc::default(), budget.clone(), 100 << 20);
+        let mut left = bytes.len();
+        while left > 0 {
+            server.readable().await.unwrap();
+            assert!(input.try_prepare().unwrap(), "no memory is left");
+            left -= input.read(&mut server).await.unwrap();
+        }
+        input.release();
+        (client, input)
+    }
+
+    #[tokio::test]
+    async fn frames_that_only_begin_leave_memory_for_others() {
+        let budget = MemoryBudget::new(16 << 20);
+        let mut announced = (100_u32 << 20).to_be_bytes().to_vec();
+        announced.resize(90_000, 0);
+        let mut held = Vec::new();
+        for _ in 0..30 {
+            held.push(begin(&budget, &announced).await);
+        }
+        for _ in 0..300 {
+            held.push(begin(&budget, &[0, 0, 1]).await);
+        }
+        assert!(budget.try_buffer().is_some());
+        drop(held);
+        assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn who_has_authenticated_holds_nothing_of_strangers() {
+        let (strangers, budget) = (MemoryBudget::new(16 << 20), MemoryBudget::new(16 << 20));
+        let (mut client, mut input) = begin(&strangers, &[0, 0, 0]).await;
+        assert_ne!(strangers.used_bytes(), 0);
+        input.set_limits(budget.clone(), 1 << 20);
+        assert_eq!(strangers.used_bytes(), 0);
+        assert!(input.try_prepare().unwrap());
+        assert_ne!(budget.used_bytes(), 0);
+        client.shutdown().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn absurd_lengths_are_refused_before_anything_is_kept() {
+        for (length, error) in [
+            (-1, FrameError::Negative(-1)),
+            (i32::MIN, FrameError::Negative(i32::MIN)),
+            (1001, FrameError::TooLarge { size: 1001, max: 1000 }),
+            (i32::MAX, FrameError::TooLarge { size: i32::MAX as usize, max: 1000 }),
+        ] {
+            let (mut client, mut server) = pair().await;
+            client.write_all(&length.to_be_bytes()).await.unwrap();
+            let mut input = input(1000);
+            assert_eq!(receive(&mut input, &mut server).await.unwrap_err(), error);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Both ends of a connection against each other, and what strangers do instead of a handshake.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::server::WebPkiClientVerifier;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
+
+use super::handshake::{HandshakeError, Handshakes};
+use super::*;
+use crate::output::Output;
+use crate::strangers::Patience;
+use crate::stream::Transport;
+
+/// Configurations that trust each other.
+fn configs(version: &'static SupportedProtocolVersion) -> (Arc<ServerConfig>, Arc<ClientConfig>) {
+    configured(version, false)
+}
+
+/// The client has no certificate, and may be asked for one.
+fn configured(
+    version: &'static SupportedProtocolVersion,
+    is_asked: bool,
+) -> (Arc<ServerConfig>, Arc<ClientConfig>) {
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let certificate = own.cert.der().clone();
+    let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).unwrap();
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.clone()).unwrap();
+    let trusted = Arc::new(roots.clone());
+    let clients = WebPkiClientVerifier::builder_with_provider(trusted, provider.clone());
+    let clients = if is_asked { clients } else { clients.allow_unauthenticated() };
+    let server = ServerConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_client_cert_verifier(clients.build().unwrap())
+        .with_single_cert(vec![certificate], key)
+        .unwrap();
+    let client = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    (Arc::new(server), Arc::new(client))
+}
+
+async fn sockets() -> (TcpStream, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap());
+    let (client, server) = tokio::join!(client, listener.accept());
+    (client.unwrap(), server.unwrap().0)
+}
+
+/// Lets somebody in who has all his time.
+async fn accept(
+    server: TcpStream,
+    config: Arc<ServerConfig>,
+    handshakes: &Handshakes,
+) -> Result<TlsStream, HandshakeError> {
+    TlsStream::accept(server, || config, handshakes, &mut Patience::default()).await
+}
+
+/// A client and a server that have shaken hands.
+async fn pair(version: &'static SupportedProtocolVersion) -> (Transport, Transport) {
+    let ((server_config, client_config), (client, server)) = (configs(version), sockets().await);
+    let name = ServerName::try_from("localhost").unwrap();
+    let handshakes = Handshakes::default();
+    let (client, server) = tokio::join!(
+        TlsStream::connect(client, client_config, name),
+        accept(server, server_config, &handshakes)
+    );
+    let transport = |stream| Transport::Tls(Box::new(stream));
+    (transport(client.unwrap()), transport(server.unwrap()))
+}
+
+async fn send(bytes: Vec<u8>, to: &mut Transport) {
+    let mut output = Output::default();
+    output.push(Bytes::from(bytes));
+    output.write_all(to).await.unwrap();
+    assert!(output.is_empty());
+}
+
+#[tokio::test]
+async fn what_is_sent_arrives_in_either_direction() {
+    for version in [&TLS12, &TLS13] {
+        let (mut client, mut server) = pair(version).await;
+        for len in [1, 4096, 16 << 10, (16 << 10) + 1, 5_000_000] {
+            let sent: Vec<u8> = (0..len).map(|i| (i % 251) as u8).collect();
+            let mut received = vec![0; len];
+            tokio::join!(send(sent.clone(), &mut client), async {
+                server.read_exact(&mut received).await.unwrap();
+            });
+            assert!(received == sent, "{len} bytes to the server");
+            received.fill(0);
+            tokio::join!(send(sent.clone(), &mut server), async {
+                // Records are longer than the room that there is for them.
+                for piece in received.chunks_mut(1000) {
+                    client.read_exact(piece).await.unwrap();
+                }
+            });
+            assert!(received == sent, "{len} bytes to the client");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_idle_connection_keeps_no_buffers() {
+    let (mut client, mut server) = pair(&TLS13).await;
+    send(vec![1; 100_000], &mut client).await;
+    server.read_exact(&mut vec![0; 100_000]).await.unwrap();
+    for end in [client, server] {
+        let Transport::Tls(tls) = end else { panic!("it is encrypted") };
+        let kept = [&tls.received, &tls.opened, &tls.sealed].map(BytesMut::capacity);
+        assert_eq!(kept, [0; 3]);
+    }
+}
+
+#[tokio::test]
+async fn the_end_is_said() {
+    let (mut client, mut server) = pair(&TLS13).await;
+    client.say_goodbye();
+    assert_eq!(server.read(&mut [0; 10]).await.unwrap(), 0);
+    let Transport::Tls(tls) = &server else { panic!("it is encrypted") };
+    assert!(tls.peer_has_ended, "and not only by the socket");
+}
+
+#[tokio::test]
+async fn a_changed_record_is_refused() {
+    let (client, mut server) = pair(&TLS13).await;
+    let mut forged = vec![0x17, 3, 3, 0, 40];
+    forged.extend([7; 40]);
+    client.socket().try_write(&forged).unwrap();
+    let error = server.read(&mut [0; 10]).await.unwrap_err();
+    assert!(error.to_string().contains("decrypt"), "{error}");
+}
+
+/// What becomes of somebody who connects and sends these bytes.
+async fn meet(first: &[u8]) -> (HandshakeError, TcpStream) {
+    let ((config, _), (mut client, server)) = (configs(&TLS13), sockets().await);
+    client.write_all(first).await.unwrap();
+    let handshakes = Handshakes::default();
+    let refused = accept(server, config, &handshakes).await;
+    (refused.unwrap_err(), client)
+}
+
+#[tokio::test]
+async fn strangers_are_told_apart() {
+    let (error, _) = meet(&[0, 0, 0, 35, 0, 18]).await;
+    assert!(error.to_string().contains("security.protocol=SSL"), "{error}");
+    let (error, mut browser) = meet(b"GET / HTTP/1.1\r\n\r\n").await;
+    assert!(error.to_string().contains("HTTP"), "{error}");
+    let mut said = String::new();
+    browser.read_to_string(&mut said).await.unwrap();
+    assert!(said.starts_with("HTTP/1.1 400"), "{said}");
+    let (error, mut client) = meet(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).await;
+    assert!(matches!(error, HandshakeError::Refused(_)), "{error}");
+    assert_eq!(client.read_u8().await.unwrap(), 21, "an alert says so");
+}
+
+/// With TLS 1.3 a client sends requests before it hears that it should have shown a certificate.
+#[tokio::test]
+async fn who_is_refused_hears_why_whatever_he_has_sent() {
+    let ((server_config, client_config), (client, server)) =
+        (configured(&TLS13, true), sockets().await);
+    let handshakes = Handshakes::default();
+    let name = ServerName::try_from("localhost").unwrap();
+    let client = async {
+        let connected = TlsStream::connect(client, client_config, name).await.unwrap();
+        let mut client = Transport::Tls(Box::new(connected));
+        send(vec![7; 100_000], &mut client).await;
+        client.read(&mut [0; 10]).await.unwrap_err().to_string()
+    };
+    let accepted = accept(server, server_config, &handshakes);
+    let (accepted, heard) = tokio::join!(accepted, client);
+    assert!(matches!(accepted, Err(HandshakeError::Refused(_))));
+    assert!(heard.contains("CertificateRequired"), "{heard}");
+}
+
+#[tokio::test]
+async fn an_endless_handshake_is_not_kept() {
+    // A ClientHello of 16 MiB less a byte, in records.
+    let mut endless = vec![0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff];
+    endless.resize(5 + (16 << 10), 0);
+    let record = [&[0x16, 3, 1, 0x40, 0][..], &[0; 16 << 10]].concat();
+    for _ in 0..8 {
+        endless.extend(&record);
+    }
+    let (error, _) = meet(&endless).await;
+    assert!(matches!(error, HandshakeError::TooLong | HandshakeError::Refused(_)), "{error}");
+}
+
+#[tokio::test]
+async fn only_the_time_that_the_client_takes_counts() {
+    let ((server_config, client_config), (mut client, server)) = (configs(&TLS13), sockets().await);
+    let handshakes = Handshakes::default();
+    let name = ServerName::try_from("localhost").unwrap();
+    // He says hello and nothing more, so the handshake ends once it is his turn.
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(client_config, name).unwrap().write_tls(&mut hello).unwrap();
+    client.write_all(&hello).await.unwrap();
+    client.shutdown().await.unwrap();
+    tokio::time::pause();
+    let busy = handshakes.take_all();
+    let accepted = accept(server, server_config, &handshakes);
+    let (accepted, ()) = tokio::join!(accepted, async {
+        sleep(Duration::from_secs(11)).await;
+        drop(busy);
+    });
+    assert!(matches!(accepted, Err(HandshakeError::Closed)));
+
+    let ((config, _), (_silent, server)) = (configs(&TLS13), sockets().await);
+    let refused = accept(server, config, &handshakes).await;
+    assert!(matches!(refused, Err(HandshakeError::Late)));
+
+    // What he takes for it he does not have for saying who he is.
+    let ((config, _), (slow, server)) = (configs(&TLS13), sockets().await);
+    let mut patience = Patience::default();
+    let accepted = TlsStream::accept(server, || config, &handshakes, &mut patience);
+    let (accepted, ()) = tokio::join!(accepted, async {
+        sleep(Duration::from_secs(6)).await;
+        drop(slow);
+    });
+    assert!(matches!(accepted, Err(HandshakeError::Closed)));
+    assert_eq!(patience.wait_for(sleep(Duration::from_secs(5))).await, None);
+}

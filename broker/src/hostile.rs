@@ -1,0 +1,236 @@
+//! What strangers may send before anybody knows them, damaged at random: the messages of PLAIN, SCRAM and
+//! OAUTHBEARER, JAAS settings and certificates. Nothing panics, and nobody gets in by chance.
+//!
+//! Seeds are fixed, a failure names its seed.
+//!
+//! The submodules are the harnesses of the fuzz targets in `tests/fuzz`. They use only the public API of this crate.
+
+mod certificates;
+mod console;
+mod jwt;
+mod sasl;
+
+use std::num::NonZeroU32;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use broker_common::principal::Principal;
+use broker_common::scram::{ScramKeys, ScramMechanism};
+use broker_common::simulation::{Random, first_failure, short_or_long};
+use broker_config::LoginModules;
+use broker_security::oauth::first_message::FirstMessage;
+use broker_security::oauth::jws::Jws;
+use broker_security::oauth::key_set::KeySet;
+use broker_security::sasl::plain::{PlainServer, client_message};
+use broker_security::sasl::scram::{ScramClient, ScramServer, ScramUsers};
+use broker_security::sasl::{Credential, Login, Mechanism as _, Step};
+use broker_security::tls::examine;
+use broker_server::run::testing::TestNode;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair,
+};
+use rustls_pki_types::{CertificateDer, UnixTime};
+
+/// What means something to one of the parsers.
+const SPECIAL: &[u8] = b"\0\x01,=.\"\\{}[]; \n\x30\x82\x80\xff";
+
+/// The good message with one to four changes: bytes replaced, put in, left out, repeated or cut off.
+fn damaged(good: &[u8], random: &mut Random) -> Vec<u8> {
+    let mut bytes = good.to_vec();
+    for _ in 0..=random.below(4) {
+        let at = random.below(bytes.len());
+        let any = u8::try_from(random.below(256)).unwrap();
+        let special = SPECIAL[random.below(SPECIAL.len())];
+        let byte = if random.below(2) == 0 { any } else { special };
+        match random.below(16) {
+            0 => bytes.truncate(at),
+            1 => bytes.extend_from_within(at..),
+            2..=4 => bytes.insert(at, byte),
+            5..=7 if !bytes.is_empty() => drop(bytes.remove(at)),
+            _ => bytes.get_mut(at).into_iter().for_each(|old| *old = byte),
+        }
+    }
+    bytes
+}
+
+fn each_seed(seeds: u64, live: impl Fn(&mut Random) -> Result<(), String>) {
+    let failure = first_failure(short_or_long(seeds), |seed| {
+        let lived = catch_unwind(AssertUnwindSafe(|| live(&mut Random::new(seed))));
+        lived.unwrap_or_else(|_| Err("it has panicked".to_owned()))
+    });
+    assert_eq!(failure, None);
+}
+
+fn unless(is_wrong: bool, what: &[u8]) -> Result<(), String> {
+    if is_wrong { Err(format!("{}", what.escape_ascii())) } else { Ok(()) }
+}
+
+#[test]
+fn a_damaged_password_lets_nobody_in() {
+    let jaas =
+        "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"secret\";";
+    let users = Arc::new(LoginModules::parse(jaas).unwrap());
+    let server = || PlainServer::new("A".into(), users.clone());
+    let good = client_message("a", "secret");
+    assert!(server().step(&good, 0).is_ok());
+    each_seed(20_000, |random| {
+        let message = damaged(&good, random);
+        let is_good = [good.as_slice(), b"a\0a\0secret"].contains(&message.as_slice());
+        unless(server().step(&message, 0).is_ok() != is_good, &message)?;
+        let settings = damaged(jaas.as_bytes(), random);
+        let settings = String::from_utf8_lossy(&settings);
+        let _ = LoginModules::parse(&settings);
+        let _ = LoginModules::parse_file(&format!("KafkaServer {{ {settings} }};"));
+        Ok(())
+    });
+}
+
+/// One user, and everybody else looks like him.
+#[derive(Clone, Debug)]
+struct One(ScramKeys);
+
+impl ScramUsers for One {
+    fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
+        let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
+        let login = Login { principal: Principal::user(name), expires_at_ms: None, credential };
+        (name == "a").then(|| (self.0.clone(), login))
+    }
+
+    fn token(&self, _: ScramMechanism, _: &str) -> Option<(ScramKeys, Login)> {
+        None
+    }
+
+    fn decoy(&self, _: ScramMechanism, _: &str, _is_token: bool) -> ScramKeys {
+        self.0.clone()
+    }
+}
+
+#[test]
+fn nobody_proves_a_password_that_he_does_not_know() {
+    for mechanism in ScramMechanism::ALL {
+        let rounds = NonZeroU32::new(4096).unwrap();
+        let one = One(ScramKeys::from_password(mechanism, "secret", b"salt".to_vec(), rounds));
+        let server = || ScramServer::new(mechanism, Arc::new(one.clone()), "theirs".to_owned());
+        let login = |password: &str| {
+            let (client, mut server) =
+                (ScramClient::new(mechanism, "a", password, "mine"), server());
+            let Ok(Step::Challenge(challenge)) = server.step(&client.first(), 0) else { panic!() };
+            (client.first(), client.answer(&challenge).unwrap().0, server)
+        };
+        let (_, proof, mut known) = login("secret");
+        assert!(known.step(&proof, 0).is_ok());
+        let (first, proof, _) = login("another");
+        each_seed(5000, |random| {
+            let changed = [damaged(&first, random), damaged(&proof, random)];
+            for (first, last) in [(&changed[0], &proof), (&first, &changed[1])] {
+                let mut server = server();
+                let is_in = server.step(first, 0).is_ok() && server.step(last, 0).is_ok();
+                unless(is_in, &[&first[..], b" ", last].concat())?;
+            }
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_damaged_token_vouches_for_nobody() {
+    let key = Ed25519KeyPair::generate().unwrap();
+    let base64 = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
+    let x = base64(key.public_key().as_ref());
+    let keys = format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{x}"}}]}}"#);
+    let known = KeySet::parse(keys.as_bytes()).unwrap();
+    let signed = [r#"{"alg":"EdDSA"}"#, r#"{"sub":"a","exp":100}"#].map(|s| base64(s.as_bytes()));
+    let signed = signed.join(".");
+    let token = format!("{signed}.{}", base64(key.sign(signed.as_bytes()).as_ref()));
+    assert_eq!(known.verify(&Jws::parse(&token).unwrap()), Ok(()));
+    let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
+    assert_eq!(FirstMessage::parse(message.as_bytes()).unwrap().token, token);
+    each_seed(20_000, |random| {
+        let _ = FirstMessage::parse(&damaged(message.as_bytes(), random));
+        let _ = KeySet::parse(&damaged(keys.as_bytes(), random));
+        let token = damaged(token.as_bytes(), random);
+        let text = String::from_utf8_lossy(&token);
+        let Ok(jws) = Jws::parse(&text) else { return Ok(()) };
+        unless(known.verify(&jws).is_ok() && jws.signed != signed, &token)
+    });
+}
+
+/// An authority, and what a client shows: his certificate and that of one below the authority.
+fn chain() -> (CertificateDer<'static>, [CertificateDer<'static>; 2]) {
+    let params = |name: &str, is_ca| {
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        params
+    };
+    let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = || KeyPair::generate().unwrap();
+    let root = CertifiedIssuer::self_signed(params("root", authority), key()).unwrap();
+    let middle = CertifiedIssuer::signed_by(params("middle", authority), key(), &root).unwrap();
+    let mut client = params("client", IsCa::NoCa);
+    client.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let client = client.signed_by(&key(), &middle).unwrap();
+    (root.der().clone(), [client.der().clone(), middle.der().clone()])
+}
+
+#[test]
+fn a_damaged_certificate_makes_nobody_another() {
+    let (root, good) = chain();
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+    let name = |shown: &[CertificateDer<'_>]| examine(vec![root.clone()], shown, now);
+    assert_eq!(name(&good).as_deref(), Some("CN=client"));
+    each_seed(3000, |random| {
+        let mut shown = good.clone();
+        let one = &mut shown[random.below(2)];
+        *one = damaged(one, random).into();
+        unless(name(&shown).is_some_and(|name| name != "CN=client"), &shown[0])
+    });
+}
+
+/// Runs a fuzz harness on `count` mutations of its seeds.
+fn fuzz(count: u64, seeds: &[Vec<u8>], run: impl Fn(&[u8]) -> bool) {
+    each_seed(count, |random| {
+        run(&damaged(&seeds[random.below(seeds.len())], random));
+        Ok(())
+    });
+}
+
+#[test]
+fn fuzz_sasl_messages() {
+    let seeds = sasl::seeds();
+    assert!(seeds.iter().all(|seed| sasl::run(seed)));
+    fuzz(3000, &seeds, sasl::run);
+}
+
+#[test]
+fn fuzz_jwts() {
+    let seeds = jwt::seeds();
+    let accepted: Vec<_> = seeds.iter().map(|seed| jwt::run(seed)).collect();
+    assert_eq!(accepted, [true, true, true, false, false, false]);
+    fuzz(3000, &seeds, jwt::run);
+}
+
+#[test]
+fn fuzz_certificates() {
+    let seeds = certificates::seeds();
+    let accepted: Vec<_> = seeds.iter().map(|seed| certificates::run(seed)).collect();
+    assert_eq!(accepted, [true; 6]);
+    fuzz(1000, &seeds, certificates::run);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fuzz_console_requests() {
+    let (address, overrides) = console::config();
+    let overrides: Vec<_> = overrides.iter().map(String::as_str).collect();
+    let node = TestNode::start_with_http(&overrides, broker_console::start).await;
+    let client = tokio::task::spawn_blocking(move || {
+        let console = console::Console::connect(address);
+        fuzz(300, &console::seeds(), |input| console.run(input));
+    });
+    client.await.unwrap();
+    node.stop().await;
+}

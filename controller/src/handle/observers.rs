@@ -1,0 +1,114 @@
+//! The voters' side of nodes that do not vote: what they get, and who they are. The leader knows them, since
+//! they ask it as long as it answers.
+
+use std::time::Duration;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::command::Outcome;
+use crate::handle::ControllerHandle;
+use crate::image::LogPosition;
+use crate::image::voters::Voter;
+use crate::raft::driver::Event;
+use crate::raft::node::Rest;
+use crate::raft::{snapshot, store};
+use crate::status::{ControllerState, QuorumStatus};
+
+impl ControllerHandle {
+    /// Answers a node that does not vote: what was committed after the last entry that it has, or
+    /// everything.
+    pub async fn serve_fetch(&self, request: Request) -> Response {
+        if *self.state().borrow() != ControllerState::Ready || self.shared().is_bypassed() {
+            let error_code = ErrorCode::NotLeaderOrFollower.code();
+            return Response { error_code, ..Response::default() };
+        }
+        let last = LogPosition {
+            index: request.last_index.cast_unsigned(),
+            term: request.last_term.cast_unsigned(),
+        };
+        let from = Voter { node_id: request.from_node, directory_id: request.from_directory };
+        self.shared().observers.lock().heard(from, last.index, Instant::now());
+        let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
+        // Without news the answer says at least who leads.
+        let _news = tokio::time::timeout(wait, self.applied(last.index.saturating_add(1))).await;
+        let status = self.quorum_status();
+        let image = self.image();
+        let mut response = Response {
+            leader_id: status.leader.unwrap_or(-1),
+            leader_epoch: status.leader_epoch,
+            high_watermark: i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX),
+            ..Response::default()
+        };
+        let committed = image.last_applied;
+        if last.index > 0 && last.history() > committed.history() {
+            // This is the one of whom nobody should hear any more.
+            response.error_code = ErrorCode::NotLeaderOrFollower.code();
+            return response;
+        }
+        if has_parted(last, committed) {
+            response.error_code = ErrorCode::FencedLeaderEpoch.code();
+            return response;
+        }
+        if committed.index <= last.index {
+            return response;
+        }
+        let bytes_max = request.max_bytes.clamp(0, BYTES_MAX).cast_unsigned();
+        match self.entries_after(last, bytes_max.into()).await {
+            Some(Rest::Entries(entries)) => {
+                let entries = entries.into_iter().map(|entry| QuorumEntry {
+                    index: entry.index.cast_signed(),
+                    term: entry.term.cast_signed(),
+                    content: store::content(&entry).clone(),
+                });
+                response.entries = entries.collect();
+            }
+            Some(Rest::Parted) => response.error_code = ErrorCode::FencedLeaderEpoch.code(),
+            Some(Rest::Truncated) | None => {
+                // It may be large; the runtime's other work goes on.
+                let encoded = tokio::task::spawn_blocking(move || snapshot::encode(&image)).await;
+                response.snapshot = encoded.ok().map(Into::into);
+            }
+        }
+        response
+    }
+
+    async fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Option<Rest> {
+        let (reply, entries) = oneshot::channel();
+        self.tell(|room| Event::Read { last, bytes_max, reply, room });
+        entries.await.ok()
+    }
+
+    /// Adds the observers to what the leader says of its quorum.
+    pub(crate) fn with_observers(&self, outcome: Outcome) -> Outcome {
+        match outcome {
+            Outcome::DescribeQuorum(status) => Outcome::DescribeQuorum(self.observed(status)),
+            other => other,
+        }
+    }
+
+    pub(crate) fn observed(&self, mut status: QuorumStatus) -> QuorumStatus {
+        let members: Vec<i32> =
+            status.voters.iter().chain(&status.observers).map(|member| member.node_id).collect();
+        let observers = self.shared().observers.lock();
+        let others = observers.status(Instant::now());
+        // One that voted for a while is named once.
+        status.observers.extend(others.filter(|other| !members.contains(&other.node_id)));
+        status
+    }
+}
+
+/// Whether what a node has heard to be committed is not in the log that is committed here: terms never fall
+/// along a log.
+fn has_parted(last: LogPosition, committed: LogPosition) -> bool {
+    let is_older = last.history() < committed.history();
+    last.index > 0 && (is_older || last.index >= committed.index && last.term < committed.term)
+}
+
+/// How long a voter may wait for something new before it answers.
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// What a voter sends at a time; a single entry may be larger.
+pub(crate) const BYTES_MAX: i32 = 1024 * 1024;

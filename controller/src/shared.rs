@@ -1,0 +1,74 @@
+//! The state that the raft thread and the publisher share with all controller handles.
+
+pub mod observers;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::observers::Observers;
+use crate::image::MetadataImage;
+use crate::status::{ControllerState, QuorumStatus};
+
+/// What the driver's thread shows to the handles.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) image: ArcSwap<MetadataImage>,
+    /// The last entry in the image.
+    pub(crate) applied: watch::Sender<u64>,
+    pub(crate) quorum: Mutex<QuorumStatus>,
+    pub(crate) leader: watch::Sender<Option<i32>>,
+    /// Who follows this node without a vote.
+    pub(crate) observers: Mutex<Observers>,
+    pub(crate) state: watch::Sender<ControllerState>,
+    /// The number of rounds that the raft thread has completed.
+    pub(crate) rounds: AtomicU64,
+    /// True while the raft thread is blocked and another node is the active controller.
+    pub(crate) is_bypassed: watch::Sender<bool>,
+    pub(crate) was_restored: AtomicBool,
+}
+
+impl Shared {
+    pub(crate) fn leader(&self) -> Option<i32> {
+        *self.leader.borrow()
+    }
+
+    pub(crate) fn count_round(&self) {
+        self.rounds.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn rounds(&self) -> u64 {
+        self.rounds.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_bypassed(&self) -> bool {
+        *self.is_bypassed.borrow()
+    }
+
+    pub(crate) fn set_bypassed(&self, is_bypassed: bool) {
+        self.is_bypassed.send_replace(is_bypassed);
+    }
+
+    pub(crate) fn publish(&self, image: Arc<MetadataImage>) {
+        let applied = image.last_applied.index;
+        self.image.store(image);
+        self.applied.send_replace(applied);
+    }
+
+    pub(crate) fn set_quorum(&self, status: QuorumStatus) {
+        let leader = status.leader;
+        *self.quorum.lock() = status;
+        self.leader.send_if_modified(|current| std::mem::replace(current, leader) != leader);
+    }
+
+    pub(crate) fn set_state(&self, state: ControllerState) {
+        self.state.send_if_modified(|current| {
+            let changed = *current != state;
+            *current = state;
+            changed
+        });
+    }
+}
