@@ -72,22 +72,15 @@ pub const KAFKA_VERSION: &str = "4.4.0";
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (speaks the protocol of Kafka 4.4.0)");
 
-const EXAMPLES: &str = "\
-Examples:
-  barnabas
-      One node on localhost:9092, data in ./barnabas-data.
-  barnabas server server.properties --override log.dirs=/srv/kafka
-      One node as the file says, but with its data elsewhere.
-  KAFKA_LOG_DIRS=/srv/kafka barnabas server
-      One node configured by KAFKA_* variables, as in a container.
-  barnabas log verify /srv/kafka
-      Check every byte of a log directory.
-  echo hello | barnabas produce greetings; barnabas consume greetings
-      Write a record to the node that runs here, and read it.
-  kafka-topics.sh --bootstrap-server localhost:9092 --list
-      Talk to it with the tools you know.
-
-Exit codes: 0 it is done, 1 it failed, 2 it was asked for in a wrong way, 3 barnabas doctor has found something wrong.";
+const EXAMPLES: &str = "Examples:\n  barnabas\n      Run a single node on localhost:9092 with its data in \
+     ./barnabas-data.\n  barnabas server server.properties --override log.dirs=/srv/kafka\n      \
+     Run a node from a config file, overriding its log directory.\n  KAFKA_LOG_DIRS=/srv/kafka \
+     barnabas server\n      Run a node configured by KAFKA_* variables, as in a container.\n  \
+     barnabas log verify /srv/kafka\n      Check a log directory for corruption.\n  echo hello | \
+     barnabas produce greetings; barnabas consume greetings\n      Produce a record to the local \
+     node and consume it.\n  kafka-topics.sh --bootstrap-server localhost:9092 --list\n      Use \
+     the standard Kafka tools.\n\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 barnabas \
+     doctor found a problem.";
 
 /// A Kafka-compatible message broker in one small binary.
 ///

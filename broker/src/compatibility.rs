@@ -16,9 +16,8 @@ const COMMAND: &str = "UPDATE_DOCS=1 cargo test -p broker compatibility";
 /// How a page begins that is made from tables.
 fn begun(title: &str) -> String {
     format!(
-        "# {title}\n\n\
-         This page is generated from the broker's own tables, unless a section says otherwise.\n\
-         To regenerate it, run `{COMMAND}`.\n\n"
+        "# {title}\n\nThis page is generated from the broker's own tables, unless a section notes \
+         otherwise.\nTo regenerate it, run `{COMMAND}`.\n\n"
     )
 }
 
@@ -28,9 +27,9 @@ fn document() -> String {
     apis(&mut page);
     differences(&mut page);
     page.push_str(
-        "## Configuration\n\n\
-         Every key of Kafka is known. [CONFIGURATION.md](CONFIGURATION.md) describes each key, \
-         including those that have no effect and those that prevent startup.\n\n",
+        "## Configuration\n\nBarnabas recognizes every Kafka config key. \
+         [CONFIGURATION.md](CONFIGURATION.md) describes each key, including those that have no \
+         effect and those that prevent startup.\n\n",
     );
     errors(&mut page);
     page
@@ -38,11 +37,10 @@ fn document() -> String {
 
 fn apis(page: &mut String) {
     page.push_str(
-        "## APIs\n\n\
-         Versions served here, beside those of Kafka. An API that is not served is not advertised \
-         by ApiVersions, so that clients do not try it. Apart from keys 34, 93 and 94, those APIs \
-         are only used between Kafka's own nodes.\n\n\
-         | key | API | here | Kafka |\n|---:|---|---|---|\n",
+        "## APIs\n\nThe table compares the supported versions with Kafka's. ApiVersions does not \
+         advertise unsupported APIs, so clients do not use them. Apart from keys 34, 93 and 94, \
+         those APIs are only used between Kafka's own nodes.\n\n| key | API | here | Kafka \
+         |\n|---:|---|---|---|\n",
     );
     for api in ApiKey::ALL {
         let kafka = api.versions();
@@ -59,7 +57,7 @@ fn apis(page: &mut String) {
         let _ = writeln!(page, "| {} | {} | {here} | {theirs} |", api.code(), api.name());
     }
     page.push_str(
-        "\nKeys without versions in Kafka 4 (those of the ZooKeeper era) are left out.\n\n",
+        "\nKeys without versions in Kafka 4 (those of the ZooKeeper era) are omitted.\n\n",
     );
 }
 
@@ -73,10 +71,9 @@ fn differences(document: &mut String) {
 
 fn errors(page: &mut String) {
     page.push_str(
-        "## Error codes\n\n\
-         The codes of the protocol, all of which have Kafka's meaning here. [ERRORS.md](ERRORS.md) says \
-         what helps against those that people meet.\n\n\
-         | code | name | retriable |\n|---:|---|---|\n",
+        "## Error codes\n\nAll error codes have the same meaning as in Kafka. \
+         [ERRORS.md](ERRORS.md) explains how to resolve the common ones.\n\n| code | name | \
+         retriable |\n|---:|---|---|\n",
     );
     for error in (-1..=i16::MAX).filter_map(ErrorCode::from_code) {
         let retriable = if error.is_retriable() { "yes" } else { "" };
@@ -99,7 +96,7 @@ fn compare(name: &str, made: &str) {
     let line = differs.unwrap_or(found.lines().count()) + 1;
     assert!(
         made == found,
-        "docs/{name} no longer says what the tables say (line {line}); make it again with: {COMMAND}"
+        "docs/{name} is out of date (line {line}); regenerate it with: {COMMAND}"
     );
 }
 

@@ -60,7 +60,7 @@ fn damaged(good: &[u8], random: &mut Random) -> Vec<u8> {
 fn each_seed(seeds: u64, live: impl Fn(&mut Random) -> Result<(), String>) {
     let failure = first_failure(short_or_long(seeds), |seed| {
         let lived = catch_unwind(AssertUnwindSafe(|| live(&mut Random::new(seed))));
-        lived.unwrap_or_else(|_| Err("it has panicked".to_owned()))
+        lived.unwrap_or_else(|_| Err("panicked".to_owned()))
     });
     assert_eq!(failure, None);
 }

@@ -45,7 +45,7 @@ fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), Strin
     run::run(config, levels, started, broker_console::start).map_err(|error| error.to_string())
 }
 
-#[allow(clippy::print_stderr, reason = "the one sentence that says why nothing runs")]
+#[allow(clippy::print_stderr, reason = "prints the fatal error")]
 fn complain(sentence: &str) {
     eprintln!("barnabas: {sentence}");
 }

@@ -29,22 +29,24 @@ impl ApiError {
 pub enum ControllerError {
     /// From a node that was asked to decide: it does not lead. From [`ControllerHandle::submit`]: nobody
     /// was found who does.
-    #[error("no active controller answers")]
+    #[error("no active controller is available")]
     NotController { leader: Option<i32> },
-    #[error("the leadership was lost before the change was committed; it may or may not happen")]
+    #[error(
+        "leadership was lost before the change was committed; the change may or may not take effect"
+    )]
     OutcomeUnknown,
     #[error(
-        "the disk that holds the metadata is nearly full; nothing was changed. What still works and \
-         helps: delete topics, lower their retention, delete other files"
+        "the metadata disk is nearly full, so the change was rejected. To free space, delete \
+         topics, lower their retention or delete other files"
     )]
     NoSpace,
     #[error(
-        "The total record(s) size of {bytes} exceeds the maximum allowed batch size of {max}; ask for less \
-         at a time"
+        "The total record(s) size of {bytes} exceeds the maximum allowed batch size of {max}; \
+         split the request into smaller ones"
     )]
     TooLarge { bytes: usize, max: usize },
     #[error("the controller has stopped: {0}")]
     Stopped(Arc<str>),
-    #[error("the controller failed to decide: {0}")]
+    #[error("internal controller error: {0}")]
     Internal(String),
 }

@@ -73,7 +73,7 @@ pub enum FormationError {
          in the controller quorum configuration"
     )]
     TwoClusters { first: i32, second: i32 },
-    #[error("another running node has the id {0} too")]
+    #[error("another running node also has the node ID {0}")]
     Twin(i32),
     #[error(
         "node {0} has partition logs, but no controller has the cluster metadata. Mount or restore the \

@@ -45,7 +45,7 @@ pub struct Answer {
 
 /// What came is no command of this release.
 #[derive(Debug, thiserror::Error)]
-#[error("a forwarded command cannot be read: {0}")]
+#[error("cannot decode a forwarded command: {0}")]
 pub struct ForwardedError(#[from] serde_json::Error);
 
 impl ControllerHandle {
@@ -141,7 +141,7 @@ impl ControllerHandle {
             match answer.and_then(|answer| answer.result) {
                 Err(ControllerError::Stopped(_)) => return,
                 Ok(Outcome::ChangeVoters(Err(error))) if said.as_ref() != Some(&error) => {
-                    tracing::info!(%error, "This node cannot take part in the quorum yet");
+                    tracing::info!(%error, "This node cannot join the metadata quorum yet");
                     said = Some(error);
                 }
                 // It takes a moment until the leader has filled this node.
@@ -165,8 +165,9 @@ impl ControllerHandle {
         let removed = matches!(standing, Standing::Removed(_));
         if removed && !known {
             tracing::warn!(
-                "This node was removed from the voters of the metadata quorum: it follows, and votes \
-                 only after kafka-metadata-quorum.sh add-controller"
+                "This node was removed from the voters of the metadata quorum. It keeps \
+                 replicating the metadata, but does not vote until it is added with \
+                 kafka-metadata-quorum.sh add-controller"
             );
         }
         removed

@@ -89,11 +89,13 @@ impl LogPosition {
 /// broken release. A node that meets one stops, rather than go on with a state of its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    #[error("topic {name} with id {topic_id} exists already")]
+    #[error("topic {name} with id {topic_id} already exists")]
     TopicExists { name: Arc<str>, topic_id: Uuid },
     #[error("no topic has the id {0}")]
     UnknownTopic(Uuid),
-    #[error("topic {topic_id} has no partition {partition_id} and it is not the next one")]
+    #[error(
+        "partition {partition_id} of topic {topic_id} does not exist and is not the next partition"
+    )]
     UnknownPartition { topic_id: Uuid, partition_id: i32 },
     #[error("no broker {broker_id} with epoch {epoch} is registered")]
     UnknownBroker { broker_id: i32, epoch: i64 },

@@ -38,9 +38,9 @@ const PRODUCER_IDS_LEFT_OUT: i64 = 1 << 32;
 /// Why a record of Kafka's log cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TakeoverError {
-    #[error("a {name} contradicts what came before it: {source}")]
+    #[error("a {name} contradicts the preceding records: {source}")]
     Apply { name: &'static str, source: ApplyError },
-    #[error("a ConfigRecord is about a resource of type {0}, which no Kafka up to 4.4 stores")]
+    #[error("a ConfigRecord has resource type {0}, which Kafka 4.4 and earlier do not store")]
     UnknownResourceType(i8),
 }
 

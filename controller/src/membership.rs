@@ -104,7 +104,7 @@ impl View {
             Some(old) => Err(ApiError::new(
                 ErrorCode::DuplicateVoter,
                 format!(
-                    "Node {} takes part with the directory {} already, and lives",
+                    "Node {} is already an active member of the quorum with directory ID {}",
                     old.node_id, old.directory_id
                 ),
             )),

@@ -136,7 +136,7 @@ impl Observer {
                 Ok(Event::Fetched(Fetched { response, replayed, room })) => {
                     drop(room);
                     if let Err(error) = self.take(response) {
-                        tracing::error!(reason = %error, "This node cannot follow the metadata");
+                        tracing::error!(reason = %error, "Cannot apply the metadata fetched from the quorum");
                         break ControllerState::Failed(error.to_string().into());
                     }
                     // The one who pulls may have stopped.

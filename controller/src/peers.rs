@@ -38,7 +38,7 @@ pub enum ForwardError {
     /// It is safe to try again.
     #[error("the command was not sent")]
     NotSent,
-    #[error("the command was sent and no answer came; it may or may not have been decided")]
+    #[error("the command was sent but no response arrived; it may or may not have been executed")]
     NoAnswer,
 }
 

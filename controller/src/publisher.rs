@@ -61,7 +61,7 @@ impl std::fmt::Debug for Publication {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Publication")
             .field("image", &self.image.as_ref().map(|image| image.last_applied))
-            .field("answers", &self.answers.len())
+            .field("replies", &self.answers.len())
             .field("is_current", &self.is_current)
             .finish()
     }
@@ -183,7 +183,7 @@ impl Telling {
         }));
         if let Err(panic) = told {
             let reason = panic_message(&*panic);
-            tracing::error!(reason, "The listener of the metadata panicked");
+            tracing::error!(reason, "The metadata listener panicked");
         }
         self.shared.publish(image.clone());
         self.told = image;

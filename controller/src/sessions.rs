@@ -130,7 +130,11 @@ mod tests {
         assert_eq!(expired(&mut sessions, &both, 1101), [2]);
         let one = brokers(&[(1, 5, false), (2, 6, true)]);
         assert_eq!(expired(&mut sessions, &one, 1102), [0; 0]);
-        assert_eq!(expired(&mut sessions, &both, 1103), [0; 0], "unfenced: a session of its own");
+        assert_eq!(
+            expired(&mut sessions, &both, 1103),
+            [0; 0],
+            "an unfenced broker gets a new session"
+        );
     }
 
     #[test]
@@ -148,12 +152,16 @@ mod tests {
         let mut sessions = Sessions::new(100);
         let three = brokers(&[(1, 5, false), (2, 6, false), (3, 7, true)]);
         sessions.touch(1, 5, 20, 0);
-        assert_eq!(sessions.applied_by_all(&three, 9), 0, "2 has said nothing");
+        assert_eq!(sessions.applied_by_all(&three, 9), 0, "broker 2 has sent no heartbeat");
         sessions.touch(2, 6, 10, 0);
         assert_eq!(sessions.applied_by_all(&three, 9), 10);
         assert_eq!(sessions.applied_by_all(&three, 2), 20);
         let again = brokers(&[(1, 8, false)]);
-        assert_eq!(sessions.applied_by_all(&again, 9), 0, "it was another process");
+        assert_eq!(
+            sessions.applied_by_all(&again, 9),
+            0,
+            "the heartbeat was from an earlier broker epoch"
+        );
         assert_eq!(sessions.applied_by_all(&again, 1), u64::MAX);
     }
 

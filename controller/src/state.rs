@@ -68,7 +68,7 @@ pub struct Context<'a> {
 
 impl std::fmt::Debug for Context<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context").field("now_ms", &self.now_ms).finish_non_exhaustive()
+        f.debug_struct("DecisionContext").field("now_ms", &self.now_ms).finish_non_exhaustive()
     }
 }
 

@@ -83,7 +83,7 @@ fn say(line: &str) {
 fn main() {
     let rules = ProduceRules::default();
     let plain = batch(Compression::None, 100);
-    say(&format!("{RECORDS} records of 100 bytes, {} bytes in all", plain.len()));
+    say(&format!("{RECORDS} records of 100 bytes, {} bytes in total", plain.len()));
     validation("none, validated", &plain, &rules);
     let crc = measure(|| {
         black_box(crc32c(black_box(&plain)));

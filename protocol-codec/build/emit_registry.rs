@@ -46,8 +46,8 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
     }
     writeln!(out, "}}\n#[allow(clippy::too_many_lines)]\nimpl Any{kind} {{")?;
 
-    writeln!(out, "/// Reads a {word} of this API. Bytes may be left over.\n///")?;
-    writeln!(out, "/// # Errors\n/// [`DecodeError`] if the bytes are not that {word}.")?;
+    writeln!(out, "/// Decodes a {word} of this API. Trailing bytes are not checked.\n///")?;
+    writeln!(out, "/// # Errors\n/// [`DecodeError`] if the bytes are not a valid {word}.")?;
     writeln!(
         out,
         "pub fn decode(key: ApiKey, r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{"
@@ -63,7 +63,10 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
     writeln!(out, "_ => return Err(DecodeError::UnknownApi(key.code())),\n}})\n}}")?;
 
     writeln!(out, "/// Writes the {word}.\n///")?;
-    writeln!(out, "/// # Errors\n/// [`EncodeError`] if this version cannot carry it.")?;
+    writeln!(
+        out,
+        "/// # Errors\n/// [`EncodeError`] if it cannot be represented in this version."
+    )?;
     writeln!(
         out,
         "pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{"
@@ -74,7 +77,10 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
     }
     writeln!(out, "}}\n}}")?;
 
-    writeln!(out, "/// The API.\n#[must_use]\npub fn key(&self) -> ApiKey {{\nmatch self {{")?;
+    writeln!(
+        out,
+        "/// Returns the API key.\n#[must_use]\npub fn key(&self) -> ApiKey {{\nmatch self {{"
+    )?;
     for api in apis {
         writeln!(out, "Self::{0}(_) => ApiKey::{0},", api.name)?;
     }
@@ -116,14 +122,14 @@ fn keys(out: &mut String, records: &[Schema]) -> Result<()> {
         writeln!(out, "{0}({0}Key),", record.name)?;
     }
     writeln!(out, "}}\nimpl Key {{")?;
-    writeln!(out, "/// The type of the record.\n#[must_use]")?;
+    writeln!(out, "/// Returns the record type.\n#[must_use]")?;
     writeln!(out, "pub fn record_type(&self) -> i16 {{\nmatch self {{")?;
     for record in records {
         writeln!(out, "Self::{}(_) => {},", record.name, record.number)?;
     }
     writeln!(out, "}}\n}}")?;
     writeln!(out, "/// Reads the key of a record.\n///\n/// # Errors")?;
-    writeln!(out, "/// [`DecodeError::UnknownRecordType`], or that of the structure.")?;
+    writeln!(out, "/// [`DecodeError`] if the record type is unknown or the key is malformed.")?;
     writeln!(out, "pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {{")?;
     writeln!(out, "let mut r = Reader::new(bytes);\nlet key = match r.i16()? {{")?;
     for record in records {
@@ -145,7 +151,7 @@ fn keys(out: &mut String, records: &[Schema]) -> Result<()> {
 /// `write_json` of an enum over all records.
 fn write_json(out: &mut String, records: &[Schema], version: &str) -> Result<()> {
     let parameter = if version == "version" { ", version: i16" } else { "" };
-    writeln!(out, "/// Writes the fields, in Kafka's names.")?;
+    writeln!(out, "/// Writes the fields as JSON, with Kafka's names.")?;
     writeln!(out, "pub fn write_json(&self, w: &mut crate::json::JsonWriter{parameter}) {{")?;
     writeln!(out, "match self {{")?;
     for record in records {
@@ -162,7 +168,10 @@ fn values(out: &mut String, records: &[Schema]) -> Result<()> {
     }
     writeln!(out, "}}\nimpl Value {{")?;
     writeln!(out, "/// Reads the value of a record of this type.\n///\n/// # Errors")?;
-    writeln!(out, "/// [`DecodeError::UnknownRecordType`], or that of the version or structure.")?;
+    writeln!(
+        out,
+        "/// [`DecodeError`] if the type or version is unknown, or the value is malformed."
+    )?;
     writeln!(out, "pub fn decode(record_type: i16, bytes: Bytes) -> Result<Self, DecodeError> {{")?;
     writeln!(out, "let mut r = Reader::new(bytes);\nlet version = r.i16()?;")?;
     writeln!(out, "let value = match record_type {{")?;
@@ -176,7 +185,7 @@ fn values(out: &mut String, records: &[Schema]) -> Result<()> {
     writeln!(out, "other => return Err(DecodeError::UnknownRecordType(other)),\n}};")?;
     writeln!(out, "r.finish()?;\nOk(value)\n}}")?;
     writeln!(out, "/// Writes the value of a record.\n///\n/// # Errors")?;
-    writeln!(out, "/// [`EncodeError`] if this version cannot carry it.")?;
+    writeln!(out, "/// [`EncodeError`] if it cannot be represented in this version.")?;
     writeln!(out, "pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {{")?;
     writeln!(out, "match self {{")?;
     for record in records {
@@ -203,13 +212,13 @@ pub fn metadata(records: &[Schema]) -> Result<String> {
         writeln!(out, "{0}({0}Record),", record.name)?;
     }
     writeln!(out, "}}\nimpl MetadataRecord {{")?;
-    writeln!(out, "/// What tells the kinds of records apart.\n#[must_use]")?;
+    writeln!(out, "/// Returns the number of the record type.\n#[must_use]")?;
     writeln!(out, "pub fn api_key(&self) -> i16 {{\nmatch self {{")?;
     for record in records {
         writeln!(out, "Self::{}(_) => {},", record.name, record.number)?;
     }
     writeln!(out, "}}\n}}")?;
-    writeln!(out, "/// Kafka's name of this kind.\n#[must_use]")?;
+    writeln!(out, "/// Returns Kafka's name of the record type.\n#[must_use]")?;
     writeln!(out, "pub fn name(&self) -> &'static str {{\nmatch self {{")?;
     for record in records {
         writeln!(out, "Self::{0}(_) => {0}Record::NAME,", record.name)?;

@@ -43,16 +43,16 @@ pub fn schema(module: &str, text: &str) -> Result<Schema, String> {
         [kind @ ("api" | "record" | "metadata"), number, name] => {
             (*kind, parse_number(number)?, *name)
         }
-        other => return Err(format!("not a head: {other:?}")),
+        other => return Err(format!("expected a schema header, found {other:?}")),
     };
     let versions = match words(&mut lines)?.as_slice() {
         ["versions", range] => parse_versions(range, Versions { min: 0, max: i16::MAX })?,
-        other => return Err(format!("not the versions: {other:?}")),
+        other => return Err(format!("expected the versions, found {other:?}")),
     };
     let first_flexible = match words(&mut lines)?.as_slice() {
         ["flexible", "never"] => None,
         ["flexible", from] => Some(parse_versions(from, versions)?.min),
-        other => return Err(format!("not the flexible versions: {other:?}")),
+        other => return Err(format!("expected the flexible versions, found {other:?}")),
     };
     let mut schema = Schema {
         module: module.to_owned(),
@@ -81,7 +81,7 @@ pub fn schema(module: &str, text: &str) -> Result<Schema, String> {
     }
     match lines.first() {
         None => Ok(schema),
-        Some(line) => Err(format!("line {}: nothing more is expected", line.number)),
+        Some(line) => Err(format!("line {}: expected the end of the file", line.number)),
     }
 }
 
@@ -109,7 +109,7 @@ fn words<'a>(lines: &mut &[Line<'a>]) -> Result<Vec<&'a str>, String> {
             Ok(line.words.clone())
         }
         Some((line, _)) => Err(format!("line {}: unexpected indentation", line.number)),
-        None => Err("the file ends too early".to_owned()),
+        None => Err("unexpected end of file".to_owned()),
     }
 }
 
@@ -160,9 +160,9 @@ fn fields(
                 Kind::Struct(name) => name,
                 Kind::Array(element) => match &**element {
                     Kind::Struct(name) => name,
-                    _ => return Err(at("fields below a primitive".to_owned())),
+                    _ => return Err(at("a primitive type cannot have fields".to_owned())),
                 },
-                _ => return Err(at("fields below a primitive".to_owned())),
+                _ => return Err(at("a primitive type cannot have fields".to_owned())),
             };
             add_struct(schema, new_struct(name, inner, below))?;
         }
@@ -180,7 +180,7 @@ fn new_struct(name: &str, shape: Shape, fields: Vec<Field>) -> Struct {
 fn add_struct(schema: &mut Schema, new: Struct) -> Result<(), String> {
     match schema.structs.iter().find(|known| known.name == new.name) {
         Some(known) if *known == new => Ok(()),
-        Some(_) => Err(format!("two different structs {}", new.name)),
+        Some(_) => Err(format!("conflicting definitions of struct {}", new.name)),
         None => {
             schema.structs.push(new);
             Ok(())
@@ -190,7 +190,7 @@ fn add_struct(schema: &mut Schema, new: Struct) -> Result<(), String> {
 
 fn field(words: &[&str], parent: Versions) -> Result<Field, String> {
     let [name, kind, words @ ..] = words else {
-        return Err("a field has a name and a type".to_owned());
+        return Err("a field needs a name and a type".to_owned());
     };
     let mut words = words.iter().copied().peekable();
     let starts_versions =
@@ -218,11 +218,14 @@ fn field(words: &[&str], parent: Versions) -> Result<Field, String> {
             }
             "ignorable" => field.ignorable = true,
             "=" => field.default = Some(words.next().ok_or("no default after =")?.to_owned()),
-            other => return Err(format!("unknown word {other}")),
+            other => return Err(format!("unknown keyword {other}")),
         }
     }
     if field.tag.is_some() && matches!(field.kind, Kind::Records) {
-        return Err("records cannot be tagged: their bytes may be elsewhere".to_owned());
+        return Err(
+            "a records field cannot be tagged, because its bytes may be outside the buffer"
+                .to_owned(),
+        );
     }
     Ok(field)
 }

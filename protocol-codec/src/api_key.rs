@@ -24,7 +24,7 @@ macro_rules! apis {
         /// An API, by its number.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
-        #[allow(missing_docs, reason = "the schema file of each says what it is for")]
+        #[allow(missing_docs, reason = "each API is described in its schema file")]
         pub enum ApiKey {
             $($name = $key,)*
             $($own = $own_key,)*

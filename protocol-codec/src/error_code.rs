@@ -6,7 +6,7 @@ macro_rules! error_codes {
         /// The error codes of Kafka 4.4, by number. Messages carry them as `i16`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(i16)]
-        #[allow(missing_docs, reason = "the names are Kafka's and say all")]
+        #[allow(missing_docs, reason = "the names are Kafka's and are self-explanatory")]
         pub enum ErrorCode {
             $($name = $code,)*
         }

@@ -22,10 +22,10 @@ pub struct FrameDecoder {
 #[derive(Debug, Error)]
 pub enum FrameError {
     /// The announced length is negative.
-    #[error("a frame of {0} bytes")]
+    #[error("invalid frame length {0}")]
     Negative(i32),
     /// The announced length is above the limit (`socket.request.max.bytes`).
-    #[error("a frame of {length} bytes, where {max_bytes} are allowed")]
+    #[error("a frame of {length} bytes exceeds the limit of {max_bytes}")]
     TooLarge {
         /// The announced length in bytes.
         length: usize,

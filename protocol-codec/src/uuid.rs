@@ -14,7 +14,7 @@ pub struct Uuid([u8; 16]);
 
 /// A text that is not a [`Uuid`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("not 22 characters of URL-safe base64 that make 16 bytes")]
+#[error("expected a UUID of 22 URL-safe base64 characters")]
 pub struct ParseUuidError;
 
 impl Uuid {

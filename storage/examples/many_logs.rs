@@ -29,7 +29,7 @@ fn main() {
             "durable" => write(manager.as_ref().expect("open"), count, epoch, RequiredAcks::All),
             "close" => assert!(manager.take().expect("open").close(1)),
             "kill" => std::process::abort(),
-            _ => panic!("{step} is no step"),
+            _ => panic!("unknown step {step}"),
         }
         let (elapsed, cpu) = (started.elapsed().as_secs_f64(), (cpu() - before).as_secs_f64());
         println!("{step}: {elapsed:.2} s, {cpu:.2} s of CPU");
@@ -44,10 +44,13 @@ fn open(dir: &std::path::Path) -> Arc<LogManager> {
         node_id: 1,
         cluster_id: None,
     };
-    let dirs = DataDirs::open(&config, &*fs).expect("a directory of ours, or an empty one");
-    std::fs::create_dir_all(dir.join("__cluster_metadata-1")).expect("it can be written");
+    let dirs =
+        DataDirs::open(&config, &*fs).expect("expected a log directory or an empty directory");
+    std::fs::create_dir_all(dir.join("__cluster_metadata-1"))
+        .expect("failed to create the directory");
     let config = LogManagerConfig { open_files_max: 4096, ..LogManagerConfig::default() };
-    let (manager, report) = LogManager::open(config, dirs, fs, now(), &|_| {}).expect("it opens");
+    let (manager, report) =
+        LogManager::open(config, dirs, fs, now(), &|_| {}).expect("failed to open");
     assert!(report.failed.is_empty());
     Arc::new(manager)
 }
@@ -55,8 +58,9 @@ fn open(dir: &std::path::Path) -> Arc<LogManager> {
 /// One record to each log, in a new leader epoch.
 fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
     let mut builder = BatchBuilder::new();
-    builder.append(now(), None, Some(&[b'x'; 100]), &[]).expect("it fits");
-    let batch = ValidatedBatch::internal(&builder.build().expect("it fits")).expect("it is whole");
+    builder.append(now(), None, Some(&[b'x'; 100]), &[]).expect("append record");
+    let batch =
+        ValidatedBatch::internal(&builder.build().expect("build batch")).expect("valid batch");
     let (done, durable) = mpsc::channel();
     for number in 0..count {
         let partition = TopicPartition::new("many", number);
@@ -65,11 +69,11 @@ fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
         let log = log.expect("a log");
         log.become_leader(epoch);
         log.set_committed(Committed::Alone);
-        let end = log.append_as_leader(&batch, epoch, acks, now()).expect("it has room");
+        let end = log.append_as_leader(&batch, epoch, acks, now()).expect("append failed");
         if acks == RequiredAcks::All {
             let done = done.clone();
             let told = Box::new(move |durable: Result<_, _>| {
-                done.send(durable.is_ok()).expect("somebody waits");
+                done.send(durable.is_ok()).expect("the receiver is alive");
             });
             log.when_committed(end.last_offset + 1, epoch, told);
         }

@@ -27,15 +27,17 @@ const NOW_MS: i64 = 1 << 40;
 fn main() {
     let dir = std::env::args().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
     let dir = dir.join(format!("retention-cost-{}", std::process::id()));
-    RealFs.create_dir_all(&dir).expect("the directory can be made");
+    RealFs.create_dir_all(&dir).expect("failed to create the directory");
     let without = one_by_one(&dir, "without", None);
     let with = one_by_one(&dir, "with", Some(1));
-    println!("a segment of a log without producers: {without:.0?}; with one: {with:.0?}");
+    println!(
+        "deleting one segment without producers: {without:.0?}; with one producer: {with:.0?}"
+    );
     println!("ratio: {:.1}", with.as_secs_f64() / without.as_secs_f64());
     let alone = slowest_append(&dir, "alone", false);
     let beside = slowest_append(&dir, "beside", true);
-    println!("slowest append of a log alone: {alone:.0?}; while all its segments go: {beside:.0?}");
-    RealFs.remove_dir_all(&dir).expect("the directory can be removed");
+    println!("slowest append without deletion: {alone:.0?}; during deletion: {beside:.0?}");
+    RealFs.remove_dir_all(&dir).expect("failed to remove the directory");
 }
 
 fn config() -> LogConfig {
@@ -45,11 +47,12 @@ fn config() -> LogConfig {
 fn append(log: &Arc<Log>, producer: Option<i64>, sequence: usize, timestamp: i64) {
     let mut builder = BatchBuilder::new();
     if let Some(id) = producer {
-        builder = builder.producer(id, 0, i32::try_from(sequence).expect("few"));
+        builder = builder.producer(id, 0, i32::try_from(sequence).expect("sequence fits in i32"));
     }
-    builder.append(timestamp, None, Some(&[b'x'; 100]), &[]).expect("it fits");
-    let batch = ValidatedBatch::internal(&builder.build().expect("it fits")).expect("it is whole");
-    log.append_as_leader(&batch, 0, RequiredAcks::Leader, NOW_MS).expect("it is appended");
+    builder.append(timestamp, None, Some(&[b'x'; 100]), &[]).expect("append record");
+    let batch =
+        ValidatedBatch::internal(&builder.build().expect("build batch")).expect("valid batch");
+    log.append_as_leader(&batch, 0, RequiredAcks::Leader, NOW_MS).expect("append failed");
 }
 
 /// The time for one segment, where there is always another behind it.
@@ -58,12 +61,12 @@ fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
     append(&log, producer, 0, OLD_MS);
     let mut spent = Duration::ZERO;
     for sequence in 1..=SEGMENTS {
-        log.roll().expect("it can be written");
+        log.roll().expect("roll failed");
         append(&log, producer, sequence, OLD_MS);
-        log.delete_records_before(sequence as i64).expect("it is visible");
+        log.delete_records_before(sequence as i64).expect("delete_records_before failed");
         log.update_config(LogConfig { retention_ms: -1, ..LogConfig::default() });
         let start = Instant::now();
-        assert_eq!(log.delete_old_segments(NOW_MS).expect("it is deleted"), 1);
+        assert_eq!(log.delete_old_segments(NOW_MS).expect("deletion failed"), 1);
         spent += start.elapsed();
     }
     spent / SEGMENTS as u32
@@ -90,9 +93,7 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
         let mut deleted = 0;
         while deleted < ROUNDS {
             match delete {
-                true => {
-                    deleted += log.delete_old_segments(NOW_MS).expect("they are deleted").min(1)
-                }
+                true => deleted += log.delete_old_segments(NOW_MS).expect("deletion failed").min(1),
                 false => {
                     thread::sleep(Duration::from_millis(2));
                     deleted += 1;
@@ -100,6 +101,6 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
             }
         }
         over.store(true, Ordering::Relaxed);
-        appends.join().expect("it has not panicked")
+        appends.join().expect("the append thread panicked")
     })
 }

@@ -108,7 +108,8 @@ pub enum DataDirsError {
     #[error("The directories {} and {} have the same directory.id: one is a copy of the other", .0.display(), .1.display())]
     SameDirectoryId(PathBuf, PathBuf),
     #[error(
-        "{} is not empty (it holds {found}) and has no meta.properties: nothing is formatted over it, choose an empty directory",
+        "{} is not empty (it holds {found}) and has no meta.properties: it will not be formatted; \
+         choose an empty directory",
         dir.display()
     )]
     NotEmpty { dir: PathBuf, found: String },
@@ -118,7 +119,9 @@ pub enum DataDirsError {
     )]
     MetadataWithoutLogDirs { dir: PathBuf },
     #[error(
-        "{} holds topics ({found}) that no metadata in {} knows of: this is how an Apache Kafka node leaves it; `barnabas storage import --dry-run` with the same server.properties tells whether it can be taken over",
+        "{} holds topics ({found}) that are not in the metadata in {}: this looks like an Apache \
+         Kafka data directory; run `barnabas storage import --dry-run` with the same \
+         server.properties to check whether it can be imported",
         dir.display(),
         metadata_dir.display()
     )]

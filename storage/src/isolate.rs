@@ -18,7 +18,7 @@ pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 /// gives `None`.
 pub fn attempt<T>(what: impl Display, work: impl FnOnce() -> T) -> Option<T> {
     let done = isolated(work);
-    done.inspect_err(|reason| tracing::error!(reason, "A panic in {what}: the rest goes on")).ok()
+    done.inspect_err(|reason| tracing::error!(reason, "Caught a panic in {what}; continuing")).ok()
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

@@ -82,7 +82,8 @@ pub enum JournalError {
     #[error("cannot use the journal {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "{} is damaged at position {position}: it may hold the only copy of acknowledged records; restore it, or remove it to go on with what the partitions' own files hold",
+        "{} is corrupt at position {position}: it may hold the only copy of acknowledged records; \
+         restore it, or delete it to continue with the data in the segment files",
         path.display()
     )]
     Damaged { path: PathBuf, position: u64 },

@@ -415,7 +415,7 @@ impl Log {
     /// Takes a segment's damage down as this log's failure, and passes it on.
     fn note_damage(&self, error: SegmentError) -> SegmentError {
         if let SegmentError::Corrupt { .. } = &error {
-            tracing::error!(log = %self.topic_partition, %error, "Log is damaged");
+            tracing::error!(log = %self.topic_partition, %error, "Log is corrupt");
         }
         error
     }

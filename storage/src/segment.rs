@@ -46,7 +46,7 @@ pub enum SegmentError {
     #[error("cannot read {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The bytes are not what was written.
-    #[error("{} is damaged at position {position}: {reason}", path.display())]
+    #[error("{} is corrupt at position {position}: {reason}", path.display())]
     Corrupt { path: PathBuf, position: u64, reason: String },
 }
 

@@ -62,13 +62,13 @@ impl Browser {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("there is a shell");
+            .expect("failed to start a shell");
         let asked = process.stdin.take().expect("stdin is piped");
         let stdout = process.stdout.take().expect("stdout is piped");
         let (heard, said) = channel();
         std::thread::spawn(move || {
             for message in BufReader::new(stdout).split(0).map_while(Result::ok) {
-                let message = serde_json::from_slice(&message).expect("Chromium speaks JSON");
+                let message = serde_json::from_slice(&message).expect("Chromium sends JSON");
                 if heard.send(message).is_err() {
                     return;
                 }
@@ -114,7 +114,7 @@ impl Browser {
         let picture = picture.expect("Chromium writes base64");
         assert!(picture.len() < PICTURE_BYTES_MAX, "{name} has {} bytes", picture.len());
         let path = workspace().join("docs/pictures").join(name).with_extension("png");
-        std::fs::write(path, picture).expect("docs/pictures is there");
+        std::fs::write(path, picture).expect("docs/pictures exists");
     }
 
     fn ask(&mut self, method: &str, params: Value) -> Value {
@@ -124,7 +124,7 @@ impl Browser {
         if !self.tab.is_empty() {
             request["sessionId"] = json!(self.tab);
         }
-        self.asked.write_all(format!("{request}\0").as_bytes()).expect("Chromium runs");
+        self.asked.write_all(format!("{request}\0").as_bytes()).expect("Chromium is running");
         let mut answer = self.hear(method, &|message| message["id"] == id);
         assert!(answer.get("error").is_none(), "{method}: {answer}");
         answer["result"].take()
@@ -138,7 +138,7 @@ impl Browser {
         loop {
             let message = self.said.recv_timeout(PATIENCE);
             let message = message.unwrap_or_else(|error| {
-                panic!("Chromium says nothing to {what} ({error}); is it installed?")
+                panic!("no response from Chromium to {what} ({error}); is it installed?")
             });
             if is_it(&message) {
                 return message;

@@ -61,7 +61,8 @@ impl Client {
     #[must_use]
     pub fn connect_as(access: &Access, bootstrap: &str) -> Self {
         let address = bootstrap.parse().expect("an address");
-        Self::try_connect(&address, Some(access), PATIENCE).expect("the client is let in")
+        Self::try_connect(&address, Some(access), PATIENCE)
+            .expect("failed to connect and authenticate")
     }
 
     /// Connects as one who has this address of the machine.
@@ -99,7 +100,7 @@ impl Client {
 
     /// SASL PLAIN, in the newest versions.
     fn log_in(&mut self, login: &Login) -> io::Result<()> {
-        assert_eq!(login.mechanism, "PLAIN", "the wire client knows no other mechanism");
+        assert_eq!(login.mechanism, "PLAIN", "the wire client supports only PLAIN");
         let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
         let ended = || io::Error::from(io::ErrorKind::UnexpectedEof);
         let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
@@ -151,7 +152,7 @@ impl Client {
         let client_id = Some(self.client_id.as_str());
         let encoded =
             encode_request(BytesMut::new(), version, self.correlation_id, client_id, request);
-        let mut frame = encoded.expect("the version carries the request").buf.to_vec();
+        let mut frame = encoded.expect("the request is valid in this version").buf.to_vec();
         alter(&mut frame);
         let length = u32::try_from(frame.len() - 4).expect("a small frame");
         frame[..4].copy_from_slice(&length.to_be_bytes());

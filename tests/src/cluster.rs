@@ -180,7 +180,7 @@ impl Cluster {
     /// When it runs.
     pub fn launch(&mut self, id: i32) {
         let member = &mut self.members[index(id)];
-        assert!(member.broker.is_none(), "node {id} runs already");
+        assert!(member.broker.is_none(), "node {id} is already running");
         member.broker = Some(member.node.launch());
     }
 
@@ -195,12 +195,12 @@ impl Cluster {
     /// When the node does not run.
     pub fn broker(&mut self, id: i32) -> &mut Barnabas {
         let broker = self.members[index(id)].broker.as_mut();
-        broker.unwrap_or_else(|| panic!("node {id} does not run"))
+        broker.unwrap_or_else(|| panic!("node {id} is not running"))
     }
 
     fn take(&mut self, id: i32) -> Barnabas {
         let _ = self.broker(id);
-        self.members[index(id)].broker.take().expect("it runs")
+        self.members[index(id)].broker.take().expect("the node is running")
     }
 
     /// SIGKILL.
@@ -255,8 +255,8 @@ impl Cluster {
     /// When the node runs.
     pub fn wipe(&mut self, id: i32) {
         let member = self.member(id);
-        assert!(member.broker.is_none(), "node {id} runs");
-        std::fs::remove_dir_all(member.node.data()).expect("the data directory is the test's own");
+        assert!(member.broker.is_none(), "node {id} is running");
+        std::fs::remove_dir_all(member.node.data()).expect("failed to remove the data directory");
     }
 
     /// Returns the log directory of a node.
@@ -283,7 +283,7 @@ impl Cluster {
     /// When they have no network of their own.
     #[must_use]
     pub fn network(&self) -> &Network {
-        self.network.as_ref().expect("the cluster was made on a network")
+        self.network.as_ref().expect("the cluster has no network")
     }
 
     /// The nodes that have a process.
@@ -301,11 +301,11 @@ impl Drop for Cluster {
         }
         for (id, member) in NODES.iter().zip(&mut self.members) {
             let now = member.broker.as_mut().map(|broker| broker.process().output());
-            let state = if now.is_some() { "runs" } else { "does not run" };
+            let state = if now.is_some() { "is running" } else { "is stopped" };
             let said = format!("{}{}", member.said, now.unwrap_or_default());
             let lines: Vec<&str> = said.lines().collect();
             let newest = &lines[lines.len().saturating_sub(LINES_PRINTED)..];
-            eprintln!("--- node {id} {state}; it said:\n{}", newest.join("\n"));
+            eprintln!("--- node {id} {state}; its output:\n{}", newest.join("\n"));
         }
     }
 }

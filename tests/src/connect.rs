@@ -45,7 +45,7 @@ impl Connect {
         let address = format!("127.0.0.1:{}", free_port());
         let places = format!("bootstrap.servers={bootstrap}\nlisteners=http://{address}\n");
         std::fs::write(directory.join("worker.properties"), places + PROPERTIES)
-            .expect("the directory is the test's own");
+            .expect("failed to write worker.properties");
         Self { directory: directory.to_owned(), address }
     }
 
@@ -69,7 +69,8 @@ impl Connect {
     pub fn append(&self, numbers: Range<usize>) {
         let lines: String = numbers.map(|number| format!("{number}\n")).collect();
         let file = OpenOptions::new().create(true).append(true).open(self.file());
-        file.and_then(|mut file| file.write_all(lines.as_bytes())).expect("a file that grows");
+        file.and_then(|mut file| file.write_all(lines.as_bytes()))
+            .expect("failed to append to the file");
     }
 
     /// Has the file copied to a topic, as soon as the worker serves.
@@ -84,7 +85,7 @@ impl Connect {
             "producer.override.transaction.timeout.ms":"500"}}"#,
             self.file().display()
         );
-        wait_until("the worker takes the connector", || {
+        wait_until("the worker accepts the connector", || {
             let answer = self.put("/connectors/file/config", &config)?;
             answer.starts_with("HTTP/1.1 201").then_some(())
         });

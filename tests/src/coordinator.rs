@@ -45,7 +45,8 @@ pub fn is_passing(code: i16) -> bool {
 /// # Panics
 /// When there is none.
 pub fn settled(mut ask: impl FnMut() -> i16) -> i16 {
-    eventually(|| Some(ask()).filter(|code| !is_passing(*code))).expect("an answer")
+    eventually(|| Some(ask()).filter(|code| !is_passing(*code)))
+        .expect("timed out retrying a transient error")
 }
 
 /// Waits until somebody coordinates a group or a transactional id. The first question makes the internal

@@ -53,9 +53,9 @@ impl LoopDisk {
     #[must_use]
     pub fn new(mebibytes: u64) -> Option<Self> {
         if !rustix::process::geteuid().is_root() || !Path::new("/dev/loop-control").exists() {
-            #[expect(clippy::print_stdout, reason = "a test that did not run must say so")]
+            #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
             {
-                println!("SKIPPED, no power was cut: this needs root and loop devices");
+                println!("SKIPPED: simulating a power failure needs root and loop devices");
             }
             return None;
         }
@@ -119,7 +119,7 @@ impl LoopDisk {
     #[must_use]
     pub fn fill(&self) -> PathBuf {
         let path = self.path().join("filler");
-        let mut filler = std::fs::File::create(&path).expect("the disk has room for a name");
+        let mut filler = std::fs::File::create(&path).expect("failed to create the filler file");
         let mut length = 1 << 20;
         while length > 0 {
             match filler.write_all(&vec![0; length]) {

@@ -11,9 +11,9 @@ use std::net::TcpStream;
 pub fn scrape(address: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener is open");
     write!(stream, "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-        .expect("it reads");
+        .expect("failed to send the request");
     let mut said = String::new();
-    stream.read_to_string(&mut said).expect("an answer");
+    stream.read_to_string(&mut said).expect("failed to read the response");
     said
 }
 

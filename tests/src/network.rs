@@ -47,17 +47,16 @@ impl Network {
     #[must_use]
     pub fn enter(nodes: usize) -> Option<Self> {
         if !output_of(Command::new("unshare").args(["--net", "true"]), "").success {
-            #[expect(clippy::print_stdout, reason = "a test that did not run must say so")]
+            #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
             {
-                println!(
-                    "SKIPPED, no link was cut: this needs root, and the right to make networks"
-                );
+                println!("SKIPPED: simulating network faults needs root and network namespaces");
             }
             return None;
         }
-        let outside = File::open("/proc/thread-self/ns/net").expect("a thread has a network");
+        let outside =
+            File::open("/proc/thread-self/ns/net").expect("failed to open the thread's namespace");
         let bridge = Namespace::new();
-        enter(&File::open(bridge.path()).expect("the process that holds it runs"));
+        enter(&File::open(bridge.path()).expect("failed to open the bridge's namespace"));
         let network = Self {
             outside,
             nodes: (0..nodes).map(|_| Namespace::new()).collect(),
@@ -168,7 +167,7 @@ impl Namespace {
 /// Moves this thread, and what it starts from now on.
 fn enter(namespace: &File) {
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
-        .expect("root may change its network");
+        .expect("failed to enter the network namespace");
 }
 
 fn ip(arguments: &str) {

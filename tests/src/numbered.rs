@@ -100,7 +100,7 @@ impl Numbered {
         while !happened(self) {
             assert!(
                 Instant::now() < deadline,
-                "of {} records {} were acknowledged",
+                "timed out after sending {} records, with {} acknowledged",
                 self.next,
                 self.acked.len()
             );
@@ -114,9 +114,9 @@ impl Numbered {
 
     /// Waits for the acknowledgement of everything that was sent.
     pub fn finish(&mut self) {
-        self.producer.flush(PATIENCE).expect("everything is acknowledged in the end");
+        self.producer.flush(PATIENCE).expect("failed to flush the producer");
         self.acked.extend(self.acks.try_iter());
-        assert_eq!(self.acked.len() as u64, self.next, "the producer gave up on records");
+        assert_eq!(self.acked.len() as u64, self.next, "some records were never acknowledged");
     }
 
     fn send(&self, number: u64) -> bool {
@@ -137,7 +137,7 @@ impl Numbered {
             self.in_order(bootstrap).iter().map(|m| number(m.payload())).collect();
         let seen: BTreeSet<u64> = numbers.iter().copied().collect();
         self.check_none_lost(&seen);
-        assert_eq!(seen.len(), numbers.len(), "records stand twice");
+        assert_eq!(seen.len(), numbers.len(), "some records are duplicated");
     }
 
     /// Everything acknowledged is there.
@@ -215,7 +215,10 @@ pub(crate) fn read_each(
         let deadline = Instant::now() + PATIENCE;
         let mut trouble = None;
         loop {
-            assert!(Instant::now() < deadline, "partition {partition} has no end: {trouble:?}");
+            assert!(
+                Instant::now() < deadline,
+                "timed out reading partition {partition}: {trouble:?}"
+            );
             match consumer.poll(PATIENCE) {
                 Some(Ok(message)) => each(message),
                 Some(Err(KafkaError::PartitionEOF(_))) => break,

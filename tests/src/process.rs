@@ -78,7 +78,7 @@ impl Process {
             if output.closed == 2 || left.is_zero() {
                 // Others may still want to read the output while this test fails.
                 drop(output);
-                panic!("{} never said {text:?}. It said:\n{}", self.name, self.output());
+                panic!("{} never printed {text:?}. Its output:\n{}", self.name, self.output());
             }
             output = signal.wait_timeout(output, left).expect("no reader panics").0;
         }
@@ -110,7 +110,7 @@ impl Process {
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw);
         kill_process(pid.expect("a child has a process id"), signal)
-            .expect("the child is ours to signal");
+            .expect("failed to signal the child");
     }
 
     /// Sends SIGTERM and waits for the end.
@@ -146,7 +146,7 @@ impl Process {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 drop(output);
-                panic!("{} did not end. It said:\n{}", self.name, self.output());
+                panic!("{} did not exit. Its output:\n{}", self.name, self.output());
             }
             output = signal.wait_timeout(output, left).expect("no reader panics").0;
         }

@@ -162,7 +162,7 @@ impl Secured {
             "SSL" => "SSL://{address},CONTROLLER://{quorum}",
             "SASL_PLAINTEXT" => "SASL_PLAINTEXT://{address},CONTROLLER://{quorum}",
             "SASL_SSL" => "SASL_SSL://{address},CONTROLLER://{quorum}",
-            other => panic!("{other} secures nothing"),
+            other => panic!("{other} is not a secure protocol"),
         };
         let given = self.properties.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         std::iter::once(("listeners", listeners)).chain(given).collect()

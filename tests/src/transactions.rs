@@ -45,7 +45,7 @@ impl Producer {
         wait_for_coordinator(client, OF_TRANSACTION, transactional_id);
         let nobody = Self::nobody(transactional_id);
         let begun = eventually(|| nobody.init(client, 4).ok());
-        begun.unwrap_or_else(|| panic!("nobody begins as {transactional_id}"))
+        begun.unwrap_or_else(|| panic!("failed to initialize {transactional_id}"))
     }
 
     /// Asks for an id and epoch, by those that it has.
@@ -267,7 +267,7 @@ pub fn describe(
         let is_over = !state.transaction_state.starts_with("Prepare");
         (is_over && !is_passing(state.error_code)).then_some(state)
     });
-    described.expect("transactions end")
+    described.expect("the transaction did not complete")
 }
 
 /// Whether a transaction is in this state.

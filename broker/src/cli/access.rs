@@ -34,9 +34,9 @@ const USUAL_ADDRESS: &str = "localhost:9092";
 fn unnamed(proc: &Path, usual: &str) -> Result<Vec<Asked>, String> {
     running::cluster(proc).or_else(|why| match TcpStream::connect(usual) {
         Ok(_) => Ok(vec![running::asked(proc, usual)]),
-        Err(_) => {
-            Err(format!("{why}, and nobody listens at {usual}; name nodes to ask with --bootstrap"))
-        }
+        Err(_) => Err(format!(
+            "{why}, and no broker is listening on {usual}; specify one with --bootstrap"
+        )),
     })
 }
 
@@ -110,7 +110,7 @@ impl NodesArgs {
             address,
         };
         let addresses = whom.addresses(&settings).ok_or_else(|| {
-            format!("{place} has no bootstrap.servers; name a broker with -b HOST:PORT")
+            format!("{place} has no bootstrap.servers; specify a broker with -b HOST:PORT")
         })?;
         Ok(addresses.into_iter().map(asked).collect())
     }
@@ -150,7 +150,7 @@ impl Access {
         let value = |key: &str| last(key).map(|(_, value)| value.trim());
         let name = value("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
         let protocol = SecurityProtocol::from_name(&name)
-            .ok_or_else(|| format!("security.protocol={name} is no protocol"))?;
+            .ok_or_else(|| format!("security.protocol={name} is not a valid protocol"))?;
         let mut access = Self::default();
         if protocol.has_sasl() {
             access.know_login(value)?;
@@ -173,7 +173,7 @@ impl Access {
         let mechanism = value("sasl.mechanism").unwrap_or("GSSAPI");
         let mechanism = SaslMechanism::from_name(mechanism).ok_or_else(|| {
             let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-            format!("sasl.mechanism={mechanism} does not work here; choose of {names}")
+            format!("sasl.mechanism={mechanism} is not supported; use one of {names}")
         })?;
         let jaas = LoginModules::parse(value("sasl.jaas.config").unwrap_or_default());
         let jaas = jaas.map_err(|why| format!("sasl.jaas.config: {why}"))?;

@@ -42,12 +42,10 @@ pub(super) enum AclCommand {
     Remove(RemoveArgs),
 }
 
-const ADD_EXAMPLES: &str = "\
-Examples:
-  barnabas acl add --user alice --consume --topic orders --group billing
-      What a consumer needs.
-  barnabas acl add --user alice --operation Write --topic orders- --prefixed
-      All topics whose names begin so.";
+const ADD_EXAMPLES: &str = "Examples:\n  barnabas acl add --user alice --consume --topic orders --group billing\n      \
+     Grant the permissions that a consumer needs.\n  barnabas acl add --user alice --operation \
+     Write --topic orders- --prefixed\n      Allow writing to all topics whose names start with \
+     orders-.";
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
@@ -92,7 +90,7 @@ fn operation(text: &str) -> Result<Operation, String> {
     let letters = |text: &str| text.replace(['_', '-'], "").to_lowercase();
     let named = |one: &Operation| letters(operation_name(one.code()).as_str());
     let found = Operation::ALL.into_iter().find(|one| named(one) == letters(text));
-    found.ok_or_else(|| format!("{text} is no operation of ACLs"))
+    found.ok_or_else(|| format!("{text} is not an ACL operation"))
 }
 
 impl AclCommand {

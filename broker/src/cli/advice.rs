@@ -24,25 +24,25 @@ pub(super) fn meant(scope: Scope, typed: &str) -> Option<String> {
     let others = [Scope::Topic, Scope::Group, Scope::Broker].into_iter();
     let owner =
         others.filter(|other| *other != scope).find(|one| table::find(*one, typed).is_some());
-    Some(format!("that is a key of a {}", owner?.noun()))
+    Some(format!("that is a {} config", owner?.noun()))
 }
 
 /// The next step. Of brokers that do not answer their cluster may know a better one: see [`super::away`].
 pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
     Some(match error {
         ClusterError::NobodyAnswers(_) => {
-            "name a broker with -b HOST:PORT, and how to get in with --command-config FILE"
+            "specify a broker with -b HOST:PORT, and credentials with --command-config FILE"
         }
         ClusterError::Call(ClientError::Unreachable { .. }) => {
-            "start that broker if it has stopped; if it is reached elsewhere from here than it says \
-             (advertised.listeners), say where with --map, or --via-bootstrap for one tunnel"
+            "start that broker if it is stopped; if its advertised.listeners address is not \
+             reachable from here, remap it with --map, or use --via-bootstrap for a single tunnel"
         }
-        ClusterError::NoSuchBroker(_) => "barnabas cluster status shows those that there are",
+        ClusterError::NoSuchBroker(_) => "run barnabas cluster status to list the brokers",
         // Everybody else knows it.
         ClusterError::Unsupported { api: ApiKey::Metadata, .. } => {
-            "only controllers speak there: name the port of a broker's other listener"
+            "that is a controller listener; use the port of a broker listener"
         }
-        ClusterError::Unsupported { .. } => "it is too old for this command",
+        ClusterError::Unsupported { .. } => "the broker is too old for this command",
         // The producer state limit uses this error code too, and the broker's message already states the fix.
         ClusterError::Refused { code: ErrorCode::NotEnoughReplicas, message: Some(message) }
             if message.contains("barnabas.state.max.bytes") =>
@@ -60,18 +60,18 @@ fn of_code(code: ErrorCode) -> Option<&'static str> {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed => {
-            "barnabas acl check says which ACL would allow it"
+            "run barnabas acl check to see which ACL would allow it"
         }
-        ErrorCode::UnknownTopicOrPartition => "barnabas topic list shows those that there are",
-        ErrorCode::TopicAlreadyExists => "barnabas topic alter changes it",
-        ErrorCode::InvalidConfig => "barnabas config explain KEY says what a key takes",
-        ErrorCode::GroupIdNotFound => "barnabas group list shows those that there are",
+        ErrorCode::UnknownTopicOrPartition => "run barnabas topic list to see the existing topics",
+        ErrorCode::TopicAlreadyExists => "use barnabas topic alter to change it",
+        ErrorCode::InvalidConfig => "run barnabas config explain KEY to see the valid values",
+        ErrorCode::GroupIdNotFound => "run barnabas group list to see the existing groups",
         ErrorCode::InconsistentGroupProtocol => {
-            "the group is one of another kind, as barnabas group list shows: take another name, or for a share group \
-             kafka-console-share-consumer.sh"
+            "the group has a different type (see barnabas group list); use another group ID, or \
+             kafka-console-share-consumer.sh for a share group"
         }
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
-            "barnabas group describe names the members that have to stop first"
+            "stop the group's members first; barnabas group describe lists them"
         }
         ErrorCode::GroupMaxSizeReached => {
             "either the group has reached its member limit (group.max.size or group.consumer.max.size), or the \
@@ -79,28 +79,32 @@ fn of_code(code: ErrorCode) -> Option<&'static str> {
              reports. Stop unused consumers, delete unused groups, or raise the limit"
         }
         ErrorCode::InvalidReplicationFactor => {
-            "barnabas cluster status shows how many brokers there are"
+            "run barnabas cluster status to see how many brokers are available"
         }
         ErrorCode::InvalidRecord => {
-            "if it lacks a key: --key gives one, --key-separator takes it from each line"
+            "if the record needs a key, set one with --key or read it from each line with --key-separator"
         }
         ErrorCode::MessageTooLarge => {
-            "max.message.bytes of the topic says how large a record may be: barnabas config set changes it"
+            "the topic's max.message.bytes limits the record size; raise it with barnabas config set"
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
-            "barnabas cluster status shows which replicas are missing"
+            "run barnabas cluster status to see which replicas are offline"
         }
         // Of Barnabas it means just that.
         ErrorCode::PolicyViolation => {
-            "ask for less at once; Apache Kafka may also have a rule of its administrator"
+            "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }
         ErrorCode::PreferredLeaderNotAvailable => {
-            "barnabas cluster status shows what it lacks until it is in sync"
+            "run barnabas cluster status to see how far the preferred replica lags"
         }
-        ErrorCode::EligibleLeadersNotAvailable => "start one of the brokers that have it",
-        ErrorCode::TransactionalIdNotFound => "barnabas txn list shows those that there are",
+        ErrorCode::EligibleLeadersNotAvailable => {
+            "start a broker that has a replica of the partition"
+        }
+        ErrorCode::TransactionalIdNotFound => {
+            "run barnabas txn list to see the existing transactional IDs"
+        }
         ErrorCode::SecurityDisabled => {
-            "authorizer.class.name of the brokers switches ACLs on; until then everybody may do everything"
+            "set authorizer.class.name on the brokers to enable ACLs; without it, all operations are allowed"
         }
         _ => return None,
     })
@@ -121,8 +125,8 @@ mod tests {
         for (of, key, advice) in [
             ("topic", "retention.sm", Some("did you mean retention.ms?")),
             ("topic", "bogus", None),
-            ("group", "retention.ms", Some("that is a key of a topic")),
-            ("topic", "share.isolation.level", Some("that is a key of a group")),
+            ("group", "retention.ms", Some("that is a topic config")),
+            ("topic", "share.isolation.level", Some("that is a group config")),
         ] {
             assert_eq!(meant(of, key).as_deref(), advice, "{of} {key}");
         }

@@ -14,8 +14,8 @@ use super::failure::Failure;
 /// Whoever has waited for an answer in vain does not wait as long again for the reason.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
-const NO_CONTROLLER: &str = "the cluster has no active controller, since too few of its nodes run: start those that \
-                             have stopped, which barnabas cluster status shows";
+const NO_CONTROLLER: &str = "the cluster has no active controller because too few voters are running; start the stopped \
+     nodes, which barnabas cluster status lists";
 
 /// The same failure, with what the cluster says of it.
 pub(super) async fn explain(cluster: &Cluster, failure: Failure) -> Failure {
@@ -54,8 +54,8 @@ fn judge(cause: &ClusterError, said: &describe_cluster::Response) -> Option<Stri
     };
     let id = said.brokers.iter().filter(|one| one.is_fenced).find(is_meant)?.broker_id;
     Some(format!(
-        "broker {id} has stopped, or the others cannot reach it either: start it, or see with barnabas cluster \
-         status what goes on without it"
+        "broker {id} is offline; start it, or check its log if it is running (barnabas cluster \
+         status shows the affected partitions)"
     ))
 }
 
@@ -84,7 +84,7 @@ mod tests {
             ClusterError::Call(ClientError::Unreachable { peer, why: "refused".into() })
         };
         for cause in [unreachable(2), ClusterError::NoSuchBroker(2)] {
-            assert!(judge(&cause, &said).unwrap().starts_with("broker 2 has stopped"), "{cause}");
+            assert!(judge(&cause, &said).unwrap().starts_with("broker 2 is offline"), "{cause}");
         }
         // The others reach the first one, and nobody has heard of a third.
         for cause in [unreachable(1), ClusterError::NoSuchBroker(3)] {

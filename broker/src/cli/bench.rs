@@ -91,7 +91,7 @@ impl PlaceArgs {
         let ended = until_interrupted(work(&topic.name)).await;
         let deleted = topics::delete(cluster, &topic.name).await.map_err(|error| {
             let why = Failure::from(error).message;
-            Failure::new(format!("{} could not be deleted: {why}", topic.name))
+            Failure::new(format!("failed to delete topic {}: {why}", topic.name))
         });
         // Why the work has failed says more.
         let done = ended?;
@@ -105,7 +105,7 @@ async fn until_interrupted<T>(
     let mut stop = Stop::new(true)?;
     tokio::select! {
         ended = work => ended,
-        () = stop.reached() => Err(Failure::new("it was interrupted")),
+        () = stop.reached() => Err(Failure::new("interrupted")),
     }
 }
 
@@ -144,7 +144,7 @@ impl Progress {
                     let done = self.done.load(Ordering::Relaxed);
                     let of = self.wanted.map(|all| format!(" of {all}")).unwrap_or_default();
                     let now = done - before;
-                    write!(io::stderr(), "{CLEAR_LINE}{done}{of} records, {now} in this second")?;
+                    write!(io::stderr(), "{CLEAR_LINE}{done}{of} records, {now} in the last second")?;
                     before = done;
                 }
             }

@@ -46,7 +46,10 @@ impl CertificateArgs {
     pub(super) fn run(&self) -> Result<String, String> {
         let name = self.file.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         if name.is_empty() || name == "ca" {
-            return Err(format!("{}: name the file after its owner", self.file.display()));
+            return Err(format!(
+                "{}: name the file after the node or user, such as alice.pem",
+                self.file.display()
+            ));
         }
         let directory = self.file.parent().unwrap_or(Path::new(""));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -118,10 +121,12 @@ fn named(
         host.contains('/') || (host.contains(':') && host.parse::<IpAddr>().is_err())
     };
     if let Some(host) = hosts.iter().find(is_more) {
-        return Err(format!("{host}: give the name or address alone, without protocol and port"));
+        return Err(format!(
+            "{host}: expected a host name or IP address alone, without a scheme or port"
+        ));
     }
     let mut params = CertificateParams::new(hosts)
-        .map_err(|_| format!("{} are no names of hosts", hosts.join(", ")))?;
+        .map_err(|_| format!("invalid host name among: {}", hosts.join(", ")))?;
     params.distinguished_name.push(DnType::CommonName, name);
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(BEHIND);

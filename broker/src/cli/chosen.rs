@@ -50,7 +50,8 @@ impl FromStr for Chosen {
         let (topic, numbers) = text.split_once(':').unwrap_or((text, ""));
         let numbers = numbers.split(',').filter(|one| !one.is_empty()).map(str::parse::<i32>);
         let partitions: Result<Vec<i32>, _> = numbers.collect();
-        let partitions = partitions.map_err(|_| format!("{text} is no TOPIC:N,N"))?;
+        let partitions =
+            partitions.map_err(|_| format!("invalid value {text}; expected TOPIC or TOPIC:N,N"))?;
         Ok(Self { topic: topic.to_owned(), partitions })
     }
 }

@@ -66,16 +66,11 @@ pub(super) enum ClusterCommand {
     Elect(ElectArgs),
 }
 
-const REASSIGN_EXAMPLES: &str = "\
-Examples:
-  barnabas cluster reassign --brokers all --dry-run
-      What a new broker would get.
-  barnabas cluster reassign orders --replicas 3 --wait
-      Give a topic three replicas.
-  barnabas cluster reassign --brokers all --throttle 50M --wait
-      Leave room for clients meanwhile.
-  barnabas cluster reassign
-      The moves that run.";
+const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --brokers all --dry-run\n      Preview a rebalance \
+     after adding a broker.\n  barnabas cluster reassign orders --replicas 3 --wait\n      Change \
+     a topic's replication factor to 3.\n  barnabas cluster reassign --brokers all --throttle 50M \
+     --wait\n      Rebalance with a throttle that leaves bandwidth for clients.\n  barnabas \
+     cluster reassign\n      List ongoing reassignments.";
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {

@@ -38,8 +38,8 @@ impl ConsentArgs {
         let is_anybody_here = io::stdin().is_terminal() && io::stderr().is_terminal();
         if !(is_decided || is_anybody_here) {
             return Err(Failure::usage(
-                "nothing was done, since nobody is here to be asked; say --yes to do it, or --dry-run to \
-                 see what it would do",
+                "confirmation required, but stdin or stderr is not a terminal; pass --yes to \
+                 proceed, or --dry-run to preview the changes",
             ));
         }
         output.show(plan)?;
@@ -51,7 +51,7 @@ impl ConsentArgs {
         io::stdin().lock().read_line(&mut answer)?;
         match answer.trim() {
             "y" | "Y" | "yes" => Ok(true),
-            _ => Err(Failure::new("nothing was done")),
+            _ => Err(Failure::new("cancelled; nothing was changed")),
         }
     }
 }

@@ -34,19 +34,15 @@ use super::failure::Failure;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms};
 
-const EXAMPLES: &str = "\
-Examples:
-  barnabas consume letters
-      All records that are there now, one value a line.
-  barnabas consume letters --from end
-      Those that come from now on.
-  barnabas consume letters --from -10m --grep Klamm -o json
-      Those of the last ten minutes that speak of Klamm, with all that belongs to them.
-  barnabas consume letters --format '%p@%o %D %k: %v\\n'
-      In a form of your own: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T ms since 1970,
-      %D date and time, %K and %V lengths in bytes, %% a percent sign; \\n, \\t and \\xNN as usual.
-  barnabas consume letters.DLT -o json | barnabas produce letters --from-json
-      Send them again, byte for byte.";
+const EXAMPLES: &str = "Examples:\n  barnabas consume letters\n      Print all existing records, one value per \
+     line.\n  barnabas consume letters --from end\n      Print new records as they arrive.\n  \
+     barnabas consume letters --from -10m --grep Klamm -o json\n      Print the records of the \
+     last ten minutes that contain Klamm, with all their fields.\n  barnabas consume letters \
+     --format '%p@%o %D %k: %v\\n'\n      Use a custom format: %t topic, %p partition, %o offset, \
+     %k key, %v value, %h headers, %T timestamp in ms,\n      %D date and time, %K and %V sizes \
+     in bytes, %% a percent sign, and the escapes \\n, \\t and \\xNN.\n  barnabas consume \
+     letters.DLT -o json | barnabas produce letters --from-json\n      Copy records to another \
+     topic, byte for byte.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -57,13 +53,13 @@ pub(super) struct ConsumeArgs {
     #[arg(
         long,
         alias = "offset",
-        value_name = "PLACE",
+        value_name = "POSITION",
         default_value = "start",
         allow_hyphen_values = true
     )]
     from: String,
     /// End before this place; a time to come is waited for [default: what is the end now].
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, conflicts_with = "follow")]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "follow")]
     until: Option<String>,
     /// Go on with what comes, until Ctrl-C. Goes without saying with --from end.
     #[arg(short, long)]
@@ -85,7 +81,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long)]
     uncommitted: bool,
     /// How records are written: their values as lines, in hexadecimal digits, or all there is as JSON.
-    #[arg(short, long, value_enum, value_name = "FORM", default_value_t = Output::Text)]
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Output::Text)]
     output: Output,
     /// A pattern for each record, as kcat takes it; see the examples.
     #[arg(long, value_name = "PATTERN", value_parser = Form::pattern)]

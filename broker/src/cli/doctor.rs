@@ -49,7 +49,7 @@ impl DoctorArgs {
         if let Some(file) = self.file.clone() {
             if !file.exists() && file.to_string_lossy().contains(':') {
                 return Err(Failure::usage(format!(
-                    "there is no file {0}; -b {0} names a broker",
+                    "file {0} does not exist; to specify a broker, use -b {0}",
                     file.display()
                 )));
             }
@@ -76,8 +76,8 @@ impl DoctorArgs {
         self.output.show(&report)?;
         match report.problems() {
             0 => Ok(()),
-            1 => Err(unhealthy("one thing is wrong")),
-            many => Err(unhealthy(&format!("{many} things are wrong"))),
+            1 => Err(unhealthy("found 1 problem")),
+            many => Err(unhealthy(&format!("found {many} problems"))),
         }
     }
 
@@ -108,7 +108,7 @@ impl DoctorArgs {
             let unreached = addresses::look(view, security).await;
             if !unreached.is_empty() {
                 report.findings.extend(unreached);
-                let why = "not every broker can be reached from here";
+                let why = "some brokers are unreachable from this machine";
                 report.leave_out(Check::Disks, why);
                 report.leave_out(Check::Groups, why);
                 return Ok(());
@@ -119,7 +119,7 @@ impl DoctorArgs {
         if of_brokers.values().any(Vec::is_empty) {
             report.leave_out(
                 Check::Disks,
-                "not every broker tells of them, which needs Describe on the cluster",
+                "some brokers did not report their log directories, which requires Describe on the cluster",
             );
         }
         report.findings.extend(disks::judge(&of_brokers));

@@ -81,8 +81,8 @@ impl From<ConsumeError> for Failure {
                 Self::from(error).about(&format!("partition {partition}, offset {offset}"))
             }
             unreadable @ ConsumeError::Unreadable { .. } => Self::new(format!(
-                "{unreadable}; --from with a later offset skips it, and barnabas log verify shows on \
-                 its broker what is damaged"
+                "{unreadable}; skip it with a later --from offset, and run barnabas log verify on \
+                 the broker to locate the corruption"
             )),
         }
     }

@@ -55,7 +55,7 @@ impl GroupCommand {
 
 fn no_such_group(group: &str) -> Failure {
     Failure::new(format!(
-        "there is no group {group}; barnabas group list shows those that there are"
+        "group {group} does not exist; run barnabas group list to see the existing groups"
     ))
 }
 
@@ -65,7 +65,7 @@ async fn without_members(cluster: &Cluster, group: &str) -> Result<GroupDescript
     match in_it(&described) {
         None => Ok(described),
         Some(members) => Err(Failure::new(format!(
-            "group {group} has members, and only changes while it has none; stop {members}"
+            "group {group} has active members; stop them first: {members}"
         ))),
     }
 }

@@ -46,15 +46,17 @@ pub(super) enum Question {
 /// Why the answer is no.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unhealthy {
-    #[error("{0}; name the node to ask with --bootstrap HOST:PORT")]
+    #[error("{0}; specify the node with --bootstrap HOST:PORT")]
     Unclear(String),
-    #[error("no broker answers at {address}: {why}")]
+    #[error("no response from a broker at {address}: {why}")]
     NoAnswer { address: String, why: String },
-    #[error("{address} does not answer like a broker")]
+    #[error("{address} did not respond like a Kafka broker")]
     NoBroker { address: String },
-    #[error("the broker at {address} knows no active controller: too few nodes can be reached")]
+    #[error(
+        "the broker at {address} has no active controller because too few voters are reachable"
+    )]
     NoController { address: String },
-    #[error("the node at {address} is fenced, or its quorum has not taken it in")]
+    #[error("the node at {address} is fenced or has not joined the quorum")]
     Fenced { address: String },
 }
 
@@ -97,7 +99,7 @@ impl HealthArgs {
             }
             Ok(Ok(Verdict::NoBroker) | Err(_)) => Err(Unhealthy::NoBroker { address }),
             Err(_late) => {
-                let why = format!("nothing has come within {} ms", self.timeout);
+                let why = format!("timed out after {} ms", self.timeout);
                 Err(Unhealthy::NoAnswer { address, why })
             }
         }

@@ -124,17 +124,17 @@ impl Call {
 
     fn misread(&self, error: &clap::Error) -> Failure {
         let Tool { name, native, .. } = self.tool;
-        let instead = format!("barnabas {native} --help shows the native command");
+        let instead = format!("see barnabas {native} --help for the native command");
         let message = match (error.kind(), error.get(ContextKind::InvalidArg)) {
             (ErrorKind::UnknownArgument, Some(argument))
                 if argument.to_string().starts_with('-') =>
             {
-                format!("{name} takes no {argument} here; {instead}")
+                format!("{name} does not support {argument} in Barnabas; {instead}")
             }
             // It may be half a password.
             (ErrorKind::UnknownArgument, _) => {
                 format!(
-                    "{name} takes only options here, and values with blanks in quotes; {instead}"
+                    "{name} takes no positional arguments (quote values that contain spaces); {instead}"
                 )
             }
             _ => {
@@ -152,7 +152,7 @@ impl Call {
 impl std::fmt::Debug for Call {
     /// The arguments may hold passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Call").field("tool", &self.tool.name).finish_non_exhaustive()
+        f.debug_struct("ToolCall").field("tool", &self.tool.name).finish_non_exhaustive()
     }
 }
 
@@ -213,7 +213,8 @@ mod tests {
         let said = begin::<topics::Topics>(&call).unwrap_err().message;
         assert_eq!(
             said,
-            "kafka-topics takes no --zookeeper here; barnabas topic --help shows the native command"
+            "kafka-topics does not support --zookeeper in Barnabas; see barnabas topic --help for \
+             the native command"
         );
         let call = Call::of(&["kafka-topics", "--list"].map(OsString::from)).unwrap();
         let said = begin::<topics::Topics>(&call).unwrap_err().message;

@@ -11,12 +11,10 @@ use clap_complete::Shell;
 use super::Cli;
 use super::failure::Failure;
 
-const COMPLETIONS_EXAMPLES: &str = "\
-Examples:
-  source <(barnabas completions bash)
-      For this shell; in ~/.bashrc for all that come.
-  barnabas completions fish > ~/.config/fish/completions/barnabas.fish
-  barnabas completions zsh > \"${fpath[1]}/_barnabas\"";
+const COMPLETIONS_EXAMPLES: &str = "Examples:\n  source <(barnabas completions bash)\n      Enable completions in this shell. \
+     Add the line to ~/.bashrc to make it permanent.\n  barnabas completions fish > \
+     ~/.config/fish/completions/barnabas.fish\n  barnabas completions zsh > \
+     \"${fpath[1]}/_barnabas\"";
 
 const MAN_EXAMPLES: &str = "\
 Example:

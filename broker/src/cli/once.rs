@@ -52,7 +52,7 @@ impl Once {
     }
 }
 
-#[allow(clippy::print_stdout, reason = "what a command was asked for")]
+#[allow(clippy::print_stdout, reason = "this is the command's output")]
 fn tell(said: Result<String, String>) -> ExitCode {
     match said {
         Ok(text) => {

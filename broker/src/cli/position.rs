@@ -24,7 +24,7 @@ pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position
 pub(super) fn of_the_past(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
     match parse(text, zone, now_ms)? {
         Position::At(At::Time(time)) if time > now_ms => {
-            Err(Failure::new(format!("{text} is still to come; say end if you mean the end")))
+            Err(Failure::new(format!("{text} is in the future; use end to select the end offset")))
         }
         position => Ok(position),
     }
@@ -57,7 +57,7 @@ mod tests {
         assert!(read("never").unwrap_err().message.ends_with("start, end, or an offset"));
         assert!(read("1970-01-02").is_ok());
         let of_the_past = |text| of_the_past(text, &zone, 3_600_000);
-        assert!(of_the_past("1970-01-02").unwrap_err().message.contains("still to come"));
+        assert!(of_the_past("1970-01-02").unwrap_err().message.contains("is in the future"));
         assert_eq!(of_the_past("-10m"), read("-10m"));
     }
 }

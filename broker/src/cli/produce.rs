@@ -25,19 +25,15 @@ use super::output::complain;
 use super::session::ClusterArgs;
 use super::zone::now_ms;
 
-const EXAMPLES: &str = "\
-Examples:
-  echo 'Dear Mr. Land Surveyor' | barnabas produce letters
-      One record a line.
-  barnabas produce letters --key-separator : letters.txt
-      Lines such as Klamm:Dear Mr. Land Surveyor, of which Klamm is the key.
-  barnabas produce pictures --whole castle.png village.png
-      One record a file.
-  barnabas consume letters -o json | barnabas produce copies --from-json
-      The same records with keys, headers and times, byte for byte.
-  echo '{\"to\":\"K.\"}' | barnabas produce letters --registry http://localhost:8081
-      By the newest schema that is registered for the topic. With --from-json a line may name another one by its
-      id, as consume does: {\"value\":{\"to\":\"K.\"},\"value_schema\":7}";
+const EXAMPLES: &str = "Examples:\n  echo 'Dear Mr. Land Surveyor' | barnabas produce letters\n      Produce one \
+     record per line.\n  barnabas produce letters --key-separator : letters.txt\n      Split \
+     lines such as Klamm:Dear Mr. Land Surveyor into a key and a value.\n  barnabas produce \
+     pictures --whole castle.png village.png\n      Produce one record per file.\n  barnabas \
+     consume letters -o json | barnabas produce copies --from-json\n      Copy records with their \
+     keys, headers and timestamps, byte for byte.\n  echo '{\"to\":\"K.\"}' | barnabas produce \
+     letters --registry http://localhost:8081\n      Encode with the topic's latest registered \
+     schema. With --from-json, a line can select another schema by ID,\n      in the format that \
+     consume prints: {\"value\":{\"to\":\"K.\"},\"value_schema\":7}";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -102,22 +98,19 @@ impl ProduceArgs {
             (self.files.is_empty() && io::stdin().is_terminal(), io::stderr().is_terminal());
         if is_dialogue {
             let record = if self.whole {
-                "all of it becomes one record"
+                "the whole input becomes one record"
             } else {
                 "each line becomes a record"
             };
-            complain(&format!("{record}; Ctrl-D ends"));
+            complain(&format!("{record}; press Ctrl-D to finish"));
         }
         let mut input = Input::open(self.files.clone(), self.whole);
         let sent = self.send_all(&mut target, &mut input, parser).await;
         // What was taken before something went wrong is written all the same.
         let (count, finished) = target.finish().await;
         let done = if config.acks == Acks::Nobody { "sent" } else { "written" };
-        let done = if count == 1 {
-            format!("1 record is {done}")
-        } else {
-            format!("{count} records are {done}")
-        };
+        let done =
+            if count == 1 { format!("1 record {done}") } else { format!("{count} records {done}") };
         match sent.and(finished) {
             Ok(()) => {
                 if is_seen {

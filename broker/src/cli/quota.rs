@@ -22,12 +22,10 @@ pub(super) enum QuotaCommand {
     Remove(RemoveArgs),
 }
 
-const SET_EXAMPLES: &str = "\
-Examples:
-  barnabas quota set --user alice --produce 10M --consume 20M
-      What all clients of alice together may write and read in a second, through each broker.
-  barnabas quota set --client-defaults --produce 1M
-      The same for each client id that has no quota of its own.";
+const SET_EXAMPLES: &str = "Examples:\n  barnabas quota set --user alice --produce 10M --consume 20M\n      Limit the \
+     combined bytes per second of alice's clients on each broker.\n  barnabas quota set \
+     --client-defaults --produce 1M\n      Set a default limit for each client ID that has no \
+     quota of its own.";
 
 /// Whom it is about.
 #[derive(Debug, Args)]
@@ -115,7 +113,7 @@ pub(super) fn amount(text: &str) -> Result<f64, String> {
     let number = number.parse::<f64>().ok().filter(|number| number.is_finite());
     number
         .map(|number| number * factor)
-        .ok_or_else(|| format!("{text} is no number of bytes, as 10M is"))
+        .ok_or_else(|| format!("invalid size {text}; expected a number of bytes, such as 10M"))
 }
 
 impl WhoArgs {
@@ -150,7 +148,7 @@ impl WhoArgs {
             .collect();
         if entity.is_empty() {
             return Err(Failure::usage(
-                "say whose quota, with --user, --client, --ip or one of their -defaults",
+                "specify an entity with --user, --client, --ip or one of their -defaults variants",
             ));
         }
         Ok(entity)
@@ -197,10 +195,10 @@ impl RemoveArgs {
             let found = quotas::find(&cluster, &self.who.matches(), true).await?;
             if found.is_empty() {
                 return Err(Failure::new(
-                    "there is no such quota; barnabas quota list shows those that there are",
+                    "no matching quota; run barnabas quota list to see the existing ones",
                 ));
             }
-            if self.consent.ask(&found, &self.output, "Remove this?")? {
+            if self.consent.ask(&found, &self.output, "Remove these quotas?")? {
                 let keys = found.iter().flat_map(|quota| quota.values.keys());
                 let changes: Vec<_> = keys.map(|key| (key.clone(), None)).collect();
                 quotas::alter(&cluster, &entity, &changes).await?;
@@ -216,7 +214,7 @@ impl Shown for Vec<Quota> {
         for quota in self {
             let name = |kind: &str| match quota.entity.get(kind) {
                 None => "-".to_owned(),
-                Some(None) => "(others)".to_owned(),
+                Some(None) => "(default)".to_owned(),
                 Some(Some(name)) => name.clone(),
             };
             let who = ["user", "client-id", "ip"].map(name);

@@ -76,7 +76,7 @@ fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result
         }
     }
     for damage in &repair.left {
-        writeln!(out, "left as it is: {damage}")?;
+        writeln!(out, "cannot repair: {damage}")?;
     }
     if repair.is_nothing() {
         writeln!(out, "nothing to repair")?;
@@ -89,18 +89,18 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
         None => None,
         Some(LogRepair::Cut(cut)) => Some(cut_text(cut)),
         Some(LogRepair::Accept { end, lost }) => Some(format!(
-            "let the log end at offset {end}, where its last segment ends; {}",
+            "end the log at offset {end}, where its last segment ends; {}",
             lost_text(lost)
         )),
         Some(LogRepair::BeginAnew { lost }) => Some(format!(
-            "begin the log anew at offset {}, it has no segments; {}",
+            "restart the log at offset {}, because it has no segments; {}",
             lost.end,
             lost_text(lost)
         )),
         Some(LogRepair::Forget { checkpoint, end }) => Some(format!(
-            "forget it: its folder {} is missing, and {checkpoint} says that everything before \
-             offset {end} was durable once; unless the folder is brought back the log begins anew at \
-             offset 0",
+            "drop the partition: its directory {} is missing, although {checkpoint} shows that \
+             the offsets before {end} were durable; unless the directory is restored, the log \
+             restarts at offset 0",
             partition.path.display()
         )),
     };
@@ -111,12 +111,12 @@ fn cut_text(cut: &Cut) -> String {
     let Cut { offset, segment, position, why, later, bytes, lost } = cut;
     let with = match later.len() {
         0 => String::new(),
-        1 => ", and the segment behind it".to_owned(),
-        count => format!(", and the {count} segments behind it"),
+        1 => ", and the following segment".to_owned(),
+        count => format!(", and the {count} following segments"),
     };
     format!(
-        "cut at offset {offset}: {} at position {position}{with} ({why}); {bytes} bytes are kept as \
-         .cut- files; {}",
+        "truncate at offset {offset}: {} at position {position}{with} ({why}); {bytes} bytes are \
+         kept as .cut- files; {}",
         segment.display(),
         lost_text(lost)
     )
@@ -124,14 +124,14 @@ fn cut_text(cut: &Cut) -> String {
 
 fn lost_text(lost: &Range<i64>) -> String {
     if lost.is_empty() {
-        "no offset is lost".to_owned()
+        "no records are lost".to_owned()
     } else {
         format!("offsets {} to {} are lost", lost.start, lost.end - 1)
     }
 }
 
 fn removal_text(removal: &Removal) -> String {
-    format!("remove {}, it is made anew ({})", removal.path.display(), removal.why)
+    format!("remove {}, which is then rebuilt ({})", removal.path.display(), removal.why)
 }
 
 fn done_line(partition: &PartitionRepair, kept: &[PathBuf]) -> String {

@@ -59,7 +59,7 @@ pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access
     let mut nodes = nodes(proc)?;
     let node = nodes.pop().ok_or(NO_LOCAL_SERVER)?;
     if !nodes.is_empty() {
-        return Err("more than one node runs here".to_owned());
+        return Err("more than one node is running on this machine".to_owned());
     }
     let controller = node.config.listeners.controller.first();
     let asked = match question {
@@ -130,9 +130,7 @@ pub(super) fn waiting(proc: &Path, addresses: &[&str]) -> Option<String> {
     let missing: Vec<String> = missing.map(|one| one.address.to_string()).collect();
     (!missing.is_empty()).then(|| {
         let missing = missing.join(" or ");
-        format!(
-            "the node runs here and waits for others of its cluster: start the one of {missing}"
-        )
+        format!("the local node is waiting for a controller quorum; start the node at {missing}")
     })
 }
 
@@ -161,7 +159,7 @@ pub(super) fn cluster(proc: &Path) -> Result<Vec<Asked>, String> {
     if !are_one_cluster(&nodes) {
         let addresses: Vec<String> = listeners.into_iter().map(|(address, ..)| address).collect();
         let addresses = addresses.join(", ");
-        return Err(format!("nodes of several clusters run here ({addresses})"));
+        return Err(format!("nodes of several clusters are running on this machine ({addresses})"));
     }
     // No node is told the password of another.
     let asked = listeners.into_iter().map(|(_, node, at)| node.asked(at));
@@ -185,7 +183,7 @@ fn are_one_cluster(nodes: &[Running]) -> bool {
 }
 
 const NO_LOCAL_SERVER: &str =
-    "no barnabas server runs as this user in this mount and network namespace";
+    "no barnabas server is running as this user in this mount and network namespace";
 
 /// The bits of a program that runs as its owner or group, whoever starts it.
 const SET_ID_BITS: u32 = 0o6000;
@@ -201,7 +199,7 @@ fn nodes(proc: &Path) -> Result<Vec<Running>, String> {
 /// The same, with what is wrong with each by itself.
 fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
     let processes = std::fs::read_dir(proc)
-        .map_err(|error| format!("{} cannot be listed: {error}", proc.display()))?;
+        .map_err(|error| format!("cannot list {}: {error}", proc.display()))?;
     let nodes = processes
         .flatten()
         .filter_map(|process| Some((node(&process.path())?, process.path().join("cwd"))));
@@ -209,7 +207,7 @@ fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
         &sources?,
     ) {
         Ok(loaded) => Ok(Running { config: loaded.config, directory }),
-        Err(error) => Err(format!("the configuration of the node here is refused now: {error}")),
+        Err(error) => Err(format!("the local node's configuration is no longer valid: {error}")),
     };
     Ok(nodes.map(load).collect())
 }
@@ -240,7 +238,7 @@ fn node(process: &Path) -> Option<Result<Sources, String>> {
     let Invocation::Serve(mut sources) = invocation(cli, variables.collect()) else { return None };
     if let Err(error) = environment {
         let process = process.display();
-        return Some(Err(format!("{process} is a node that cannot be looked at: {error}")));
+        return Some(Err(format!("cannot inspect the node {process}: {error}")));
     }
     sources.file = sources.file.map(|file| process.join("cwd").join(file));
     Some(Ok(sources))
@@ -396,7 +394,10 @@ mod tests {
         process(proc.path(), "3", "barnabas", "");
         let said = cluster(proc.path()).unwrap_err();
         let found = "localhost:4, localhost:6, localhost:9092";
-        assert_eq!(said, format!("nodes of several clusters run here ({found})"));
+        assert_eq!(
+            said,
+            format!("nodes of several clusters are running on this machine ({found})")
+        );
     }
 
     #[test]
@@ -430,7 +431,7 @@ mod tests {
             &(IN_A_QUORUM.to_owned() + " KAFKA_NODE_ID=2"),
         );
         let said = waiting(proc.path(), &["localhost:4"]).unwrap();
-        assert!(said.ends_with("start the one of a:5 or c:5"), "{said}");
+        assert!(said.ends_with("start the node at a:5 or c:5"), "{said}");
         assert_eq!(waiting(proc.path(), &["localhost:9092"]), None);
         // Alone it waits for nobody.
         process(proc.path(), "1", "barnabas", "");
@@ -446,7 +447,7 @@ mod tests {
         let of_other = A_CONTROLLER.replace(":5", ":7");
         process(proc.path(), "1", "barnabas server", &of_other);
         let said = cluster(proc.path()).unwrap_err();
-        assert_eq!(said, "nodes of several clusters run here (localhost:6)");
+        assert_eq!(said, "nodes of several clusters are running on this machine (localhost:6)");
     }
 
     #[test]
@@ -459,6 +460,6 @@ mod tests {
         process(proc.path(), "1", "barnabas", "");
         process(proc.path(), "2", "barnabas server", "");
         let said = address(proc.path(), Question::Alive).unwrap_err();
-        assert_eq!(said, "more than one node runs here");
+        assert_eq!(said, "more than one node is running on this machine");
     }
 }

@@ -50,7 +50,7 @@ pub(super) struct ClusterArgs {
 #[derive(Debug, Args)]
 pub(super) struct OutputArgs {
     /// A table for people, or one JSON document for programs.
-    #[arg(short, long, value_enum, value_name = "FORM", default_value_t = Output::Table)]
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Output::Table)]
     output: Output,
     /// The same as -o json.
     #[arg(long)]
@@ -172,7 +172,9 @@ pub(super) fn client(patience: Duration) -> ClientConfig {
 }
 
 fn mapped(text: &str) -> Result<(Address, Address), String> {
-    let parts = text.split_once('=').ok_or_else(|| format!("{text} has no ="))?;
+    let parts = text
+        .split_once('=')
+        .ok_or_else(|| format!("invalid mapping {text}; expected HOST:PORT=HOST:PORT"))?;
     Ok((parts.0.parse()?, parts.1.parse()?))
 }
 
@@ -212,7 +214,7 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
             let value = span.map_or_else(|| value.to_owned(), |ms| ms.to_string());
             Ok((key.to_owned(), value))
         }
-        _ => Err(format!("{text} is no KEY=VALUE")),
+        _ => Err(format!("invalid config {text}; expected KEY=VALUE")),
     }
 }
 

@@ -32,12 +32,9 @@ pub(super) enum TxnCommand {
     Abort(AbortArgs),
 }
 
-const ABORT_EXAMPLES: &str = "\
-Examples:
-  barnabas txn abort payments-1
-      As if another producer had begun with this transactional.id.
-  barnabas txn abort --partition payments:3
-      Ends what hangs there.";
+const ABORT_EXAMPLES: &str = "Examples:\n  barnabas txn abort payments-1\n      Fence the producer, as if a new one had \
+     started with this transactional.id.\n  barnabas txn abort --partition payments:3\n      \
+     Abort the hanging transactions in this partition.";
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -145,14 +142,18 @@ impl AbortArgs {
         self.cluster.run(async |cluster| match (&self.id, &self.partition) {
             (Some(id), _) => self.abort(&cluster, id).await,
             (None, Some(partition)) => self.abort_hanging(&cluster, partition).await,
-            (None, None) => Err(Failure::usage("say whose transaction")),
+            (None, None) => Err(Failure::usage("specify a transactional ID or --partition")),
         })
     }
 
     async fn abort(&self, cluster: &Cluster, id: &str) -> Result<(), Failure> {
         let transaction = transactions::describe(cluster, id).await?;
         let shown = Described { transaction, zone: ZoneArgs::default() };
-        if self.consent.ask(&shown, &self.output, "Abort it, and shut out its producer?")? {
+        if self.consent.ask(
+            &shown,
+            &self.output,
+            "Abort this transaction and fence its producer?",
+        )? {
             transactions::abort(cluster, id).await?;
         }
         Ok(())
@@ -168,14 +169,15 @@ impl AbortArgs {
         if let (Some(one), []) = (living.first(), &hanging[..]) {
             let id = one.transactional_id.as_deref().unwrap_or_default();
             return Err(Failure::new(format!(
-                "nothing hangs there: the transaction is that of {id}, and barnabas txn abort {id} ends it"
+                "no transaction is hanging in this partition; the open one belongs to {id}, so \
+                 abort it with barnabas txn abort {id}"
             )));
         }
         let shown = Open { all: hanging, zone: ZoneArgs::default() };
         if shown.all.is_empty() {
-            return Err(Failure::new("no transaction is open there"));
+            return Err(Failure::new("no transaction is open in this partition"));
         }
-        if self.consent.ask(&shown, &self.output, "Abort this?")? {
+        if self.consent.ask(&shown, &self.output, "Abort these hanging transactions?")? {
             for one in &shown.all {
                 transactions::abort_hanging(cluster, one).await?;
             }
@@ -231,7 +233,7 @@ impl Shown for Open {
                 one.start_offset.to_string(),
                 one.last_written_ms.map_or("-".to_owned(), |ms| self.zone.show(ms)),
                 one.producer_id.to_string(),
-                one.transactional_id.clone().unwrap_or_else(|| "(hangs)".to_owned()),
+                one.transactional_id.clone().unwrap_or_else(|| "(hanging)".to_owned()),
             ]
         }));
         let mut out = String::new();

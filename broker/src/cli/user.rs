@@ -32,12 +32,9 @@ pub(super) enum UserCommand {
     Remove(RemoveArgs),
 }
 
-const ADD_EXAMPLES: &str = "\
-Examples:
-  barnabas user add alice
-      Asks for the password.
-  openssl rand -base64 24 | tee alice.txt | barnabas user add alice
-      Makes one, and keeps it in a file.";
+const ADD_EXAMPLES: &str = "Examples:\n  barnabas user add alice\n      Prompt for the password.\n  openssl rand -base64 \
+     24 | tee alice.txt | barnabas user add alice\n      Generate a password and save it in a \
+     file.";
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -96,7 +93,7 @@ enum Mechanism {
 
 /// As Kafka's tools have it.
 const ITERATIONS: NonZeroU32 =
-    NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).expect("it is not 0");
+    NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).expect("the minimum is not zero");
 
 impl Mechanism {
     fn scram(self) -> ScramMechanism {
@@ -128,7 +125,7 @@ impl AddArgs {
             if !users::list(&cluster, Some(&self.name)).await?.is_empty() {
                 let name = &self.name;
                 return Err(Failure::new(format!(
-                    "there is a user {name} already; barnabas user password {name} gives him another password"
+                    "user {name} already exists; change the password with barnabas user password {name}"
                 )));
             }
             let password = self.password.read(&self.name)?;
@@ -168,7 +165,7 @@ impl RemoveArgs {
             for name in &self.names {
                 doomed.push(existing(&cluster, name).await?);
             }
-            if self.consent.ask(&doomed, &self.output, "Have them log in no more?")? {
+            if self.consent.ask(&doomed, &self.output, "Delete the credentials of these users?")? {
                 for user in &doomed {
                     let mechanisms = user.credentials.iter();
                     for mechanism in
@@ -187,7 +184,7 @@ async fn existing(cluster: &Cluster, name: &str) -> Result<User, Failure> {
     let found = users::list(cluster, Some(name)).await?.pop();
     found.ok_or_else(|| {
         Failure::new(format!(
-            "there is no user {name}; barnabas user list shows those that there are"
+            "user {name} does not exist; run barnabas user list to see the existing users"
         ))
     })
 }

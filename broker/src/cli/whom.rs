@@ -70,20 +70,21 @@ fn list(addresses: &str) -> Vec<String> {
 /// Where a profile lies.
 fn profile_file(name: &str, variable: impl Fn(&str) -> Option<String>) -> Result<PathBuf, String> {
     if name.contains('/') {
-        return Err(format!("{name} is no name of a profile; --command-config takes a file"));
+        return Err(format!("invalid profile name {name}; use --command-config for a file path"));
     }
     let settings = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let settings = settings.or_else(|| Some(Path::new(&variable("HOME")?).join(".config")));
-    let profiles = settings.ok_or("there are no profiles without HOME")?.join("barnabas/profiles");
+    let profiles =
+        settings.ok_or("cannot locate profiles because HOME is not set")?.join("barnabas/profiles");
     let file = profiles.join(format!("{name}.properties"));
     if file.exists() {
         return Ok(file);
     }
     let others = match profiles_in(&profiles).as_slice() {
-        [] => "make it: a client.properties with bootstrap.servers".to_owned(),
-        others => format!("there are {}", others.join(", ")),
+        [] => "create it as a client properties file with bootstrap.servers".to_owned(),
+        others => format!("available profiles: {}", others.join(", ")),
     };
-    Err(format!("there is no profile {name} ({}); {others}", file.display()))
+    Err(format!("profile {name} does not exist ({}); {others}", file.display()))
 }
 
 fn profiles_in(directory: &Path) -> Vec<String> {
@@ -157,7 +158,7 @@ mod tests {
             assert_eq!(chosen(home.path(), words, variables), expected, "{words} {variables:?}");
         }
         let missing = chosen(home.path(), "--profile out", &[]);
-        assert!(missing.ends_with("there are castle, inn"), "{missing}");
-        assert!(chosen(home.path(), "--profile ../x", &[]).contains("--command-config takes"));
+        assert!(missing.ends_with("available profiles: castle, inn"), "{missing}");
+        assert!(chosen(home.path(), "--profile ../x", &[]).contains("use --command-config"));
     }
 }

@@ -35,17 +35,22 @@ impl ZoneArgs {
     /// 1970, or `-10m` for ten minutes ago (s, m, h, d).
     pub(super) fn read(&self, text: &str, now_ms: i64) -> Result<i64, String> {
         if let Some(ms) = text.strip_prefix('@') {
-            return ms.parse().map_err(|_| format!("{text} is no number of milliseconds after @"));
+            return ms
+                .parse()
+                .map_err(|_| format!("invalid time {text}; expected @ followed by milliseconds"));
         }
         if let Some(ago) = text.strip_prefix('-') {
-            return before(ago, now_ms).ok_or_else(|| format!("{text} is no time ago, as -10m is"));
+            return before(ago, now_ms).ok_or_else(|| {
+                format!("invalid time {text}; expected a relative time such as -10m")
+            });
         }
         if let Ok(time) = text.parse::<Timestamp>() {
             return Ok(time.as_millisecond());
         }
         let here = text.parse::<DateTime>().and_then(|time| time.to_zoned(self.zone.clone()));
-        here.map(|time| time.timestamp().as_millisecond())
-            .map_err(|_| format!("{text} is no time; write it as 2026-12-17T10:00 or -10m"))
+        here.map(|time| time.timestamp().as_millisecond()).map_err(|_| {
+            format!("invalid time {text}; expected a time such as 2026-12-17T10:00 or -10m")
+        })
     }
 }
 
@@ -72,7 +77,7 @@ fn zone(name: &str) -> Result<TimeZone, String> {
     match name.to_lowercase().as_str() {
         "utc" => Ok(TimeZone::UTC),
         "local" => Ok(TimeZone::system()),
-        _ => TimeZone::get(name).map_err(|_| format!("this machine knows no zone {name}")),
+        _ => TimeZone::get(name).map_err(|_| format!("unknown time zone {name}")),
     }
 }
 

@@ -21,17 +21,18 @@ enum Column {
 fn document() -> String {
     let mut page = begun("Configuration");
     page.push_str(
-        "The keys are Kafka's; those that begin with `barnabas.` are our own. On the command line \
-         `barnabas config explain KEY` says the same, and `barnabas config check server.properties` what is \
-         wrong with a file.\n\n\
-         - **A node** is configured by a `server.properties` file, by variables such as `KAFKA_LOG_DIRS` for \
-         `log.dirs`, and by `--override KEY=VALUE`. The later one counts.\n\
-         - **While it runs**, `barnabas config set` and `kafka-configs.sh --alter` change what is not \
-         `read-only`: `per-broker` keys for one broker at a time, `cluster-wide` ones for one or for all.\n\
-         - **A topic** has keys of its own. Without one, the broker's key beside it counts.\n\
-         - `listener.name.NAME.` before a key of TLS, SASL or connections is for the listener NAME only.\n\
-         - A key that is **not applicable** or **not implemented yet** is validated and shown, but has no effect. \
-         A node that starts with such a key logs a warning with the reason.\n\n",
+        "Barnabas uses Kafka's config keys, plus its own that begin with `barnabas.`. `barnabas \
+         config explain KEY` prints the description of a key, and `barnabas config check \
+         server.properties` validates a file.\n\n- **Static configs** come from a \
+         `server.properties` file, from environment variables such as `KAFKA_LOG_DIRS` for \
+         `log.dirs`, and from `--override KEY=VALUE`. Later sources take precedence.\n- **Dynamic \
+         configs** are changed with `barnabas config set` or `kafka-configs.sh --alter`. \
+         `per-broker` keys are set for one broker at a time, `cluster-wide` keys for one broker \
+         or for all, and `read-only` keys require a restart.\n- **Topic configs** override the \
+         broker key that is listed next to them.\n- The prefix `listener.name.NAME.` limits a \
+         TLS, SASL or connection key to the listener NAME.\n- A key that is **not applicable** or \
+         **not implemented yet** is validated and shown, but has no effect. A node that starts \
+         with such a key logs a warning with the reason.\n\n",
     );
     topics(&mut page);
     brokers(&mut page);
@@ -50,41 +51,42 @@ fn keys(scope: Scope, treatment: Treatment) -> impl Iterator<Item = &'static Con
 fn topics(page: &mut String) {
     page.push_str("## Topics\n\n");
     let acted = keys(Scope::Topic, Treatment::Acted);
-    section(page, "### In force", "", acted, Column::BrokerKeys);
+    section(page, "### Supported", "", acted, Column::BrokerKeys);
     ignored(page, Scope::Topic, Column::BrokerKeys);
     page.push_str(
         "`message.format.version`, `message.downconversion.enable` and \
          `message.timestamp.difference.max.ms`, which old clients still send when they create a \
-         topic, are left out silently.\n\n",
+         topic, are silently ignored.\n\n",
     );
 }
 
 fn brokers(page: &mut String) {
     page.push_str("## Brokers\n\n");
     let own = table::keys(Scope::Broker).filter(|key| key.name.starts_with(OWN_PREFIX));
-    section(page, "### Keys of Barnabas's own", "", own, Column::Update);
+    section(page, "### Barnabas-specific keys", "", own, Column::Update);
     let acted = keys(Scope::Broker, Treatment::Acted);
-    section(page, "### In force", "", acted, Column::Update);
+    section(page, "### Supported", "", acted, Column::Update);
     section(
         page,
         "### Read by the authorizer",
-        "Kafka's own listing does not have these; `--describe` shows them where they are set.",
+        "Kafka does not list these keys by default. `--describe` shows them if they are set.",
         table::AUTHORIZER_KEYS.iter(),
         Column::Update,
     );
     section(
         page,
-        "### Refused",
-        "These protect something and are not there yet. The broker does not start with them, \
-         unless their value is the default or has no effect.",
+        "### Rejected",
+        "These security features are not implemented yet. The broker does not start with these \
+         keys, unless their value is the default or has no effect.",
         keys(Scope::Broker, Treatment::Protects),
         Column::Update,
     );
     ignored(page, Scope::Broker, Column::Update);
     page.push_str(
-        "Keys that Kafka 4 dropped (`zookeeper.*`, `password.encoder.*`, \
-         `inter.broker.protocol.version`, `log.message.format.version` and so on) are ignored with \
-         a warning; so are unknown keys, with the nearest known one suggested.\n\n",
+        "Keys that Kafka 4 removed (`zookeeper.*`, `password.encoder.*`, \
+         `inter.broker.protocol.version`, `log.message.format.version` and so on) are ignored \
+         with a warning. So are unknown keys, for which the warning suggests the closest known \
+         key.\n\n",
     );
 }
 
@@ -95,7 +97,7 @@ fn others(page: &mut String) {
         (Scope::ClientMetrics, "Client metrics", "`kafka-client-metrics.sh` sets them."),
     ] {
         let acted = keys(scope, Treatment::Acted);
-        section(page, &format!("### {title}: in force"), note, acted, Column::None);
+        section(page, &format!("### {title}: supported"), note, acted, Column::None);
         ignored(page, scope, Column::None);
     }
 }

@@ -118,7 +118,7 @@ fn a_wiped_founder_joins_what_it_has_founded() {
     let mut machines = Machines::new();
     (1..=3).for_each(|id| drop(machines.start(id)));
     machines.wipe(1);
-    let Ok(Formation::Join(found)) = machines.decide(1) else { panic!("it founds another") };
+    let Ok(Formation::Join(found)) = machines.decide(1) else { panic!("expected node 1 to join") };
     assert_eq!(&*found.cluster_id, "new-of-1");
     machines.up = vec![1];
     assert_eq!(Ok(missing(&[2, 3]).unwrap()), machines.decide(1));
@@ -132,7 +132,9 @@ fn the_successor_of_a_lost_founder_takes_up_its_cluster() {
         machines.by_id.get_mut(&joined).unwrap().belongs_to = Some("new-of-lost".into());
     }
     machines.up = vec![1, 2, 3];
-    let Ok(Formation::Found(founded)) = machines.decide(1) else { panic!("it founds nothing") };
+    let Ok(Formation::Found(founded)) = machines.decide(1) else {
+        panic!("expected node 1 to create the cluster")
+    };
     assert_eq!(&*founded.cluster_id, "new-of-lost");
 }
 
@@ -145,7 +147,7 @@ fn a_single_node_grows_by_a_longer_list() {
         let membership = Membership { cluster_id: "old".into(), voters: vec![me] };
         machines.by_id.get_mut(&old).unwrap().member_of = Some(membership);
         for new in (1..=3).filter(|id| *id != old) {
-            assert!(machines.start(new).is_some(), "it waits for node {old}");
+            assert!(machines.start(new).is_some(), "the new node must wait for node {old}");
         }
         assert_eq!(machines.start(old), None);
         assert_eq!(machines.clusters(), ["old"]);

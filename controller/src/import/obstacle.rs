@@ -15,60 +15,64 @@ const ZK_MIGRATION_UNDER_WAY: std::ops::RangeInclusive<i8> = 1..=2;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error(
-        "metadata.version {level} is newer than {METADATA_VERSION_LATEST} (4.4), the newest that is \
-         known here: downgrade it with kafka-features.sh, or use a newer Barnabas"
+        "metadata.version {level} is newer than {METADATA_VERSION_LATEST} (4.4), the newest that \
+         this release supports: downgrade it with kafka-features.sh, or use a newer Barnabas"
     )]
     NewerMetadataVersion { level: i16 },
     #[error(
-        "metadata.version {level} is older than {METADATA_VERSION_MIN} (3.3), the oldest that Kafka 4 \
-         knows: upgrade it with kafka-features.sh first"
+        "metadata.version {level} is older than {METADATA_VERSION_MIN} (3.3), the oldest that \
+         Kafka 4 supports: upgrade it with kafka-features.sh first"
     )]
     OlderMetadataVersion { level: i16 },
     #[error(
-        "the migration from ZooKeeper has not ended: finish it with Kafka 3.9, then upgrade to Kafka 4"
+        "the migration from ZooKeeper is not complete: finish it with Kafka 3.9, then upgrade to Kafka 4"
     )]
     ZkMigration,
     #[error(
-        "the voters of the metadata quorum are {voters:?}, not node {node_id} alone: what is committed \
-         is not known here; remove the other controllers (kafka-metadata-quorum.sh remove-controller)"
+        "the metadata quorum has the voters {voters:?}, but node {node_id} must be the only voter \
+         to know which records are committed: remove the other controllers \
+         (kafka-metadata-quorum.sh remove-controller)"
     )]
     OtherVoters { node_id: i32, voters: Vec<i32> },
     #[error(
-        "what is left of the metadata log does not tell who its voters are: start Kafka and stop it \
-         cleanly once more, which writes it down"
+        "the remaining metadata log does not list the voters: start Kafka and shut it down \
+         cleanly, so that it records them"
     )]
     UnknownVoters,
     #[error(
-        "it was formatted for a quorum of other controllers (--initial-controllers, \
-         --no-initial-controllers), and node {0} runs alone: format it anew with kafka-storage.sh \
+        "the directory was formatted for a quorum with other controllers (--initial-controllers, \
+         --no-initial-controllers), but node {0} runs alone: reformat it with kafka-storage.sh \
          format --standalone, or start with an empty directory"
     )]
     FormattedForOthers(i32),
-    #[error("node {0} never registered as a broker: this is the directory of a controller alone")]
+    #[error(
+        "node {0} never registered as a broker: this directory belongs to a controller-only node"
+    )]
     NotABroker(i32),
     #[error(
-        "broker {broker_id} is registered beside node {node_id}: move its partitions away \
+        "broker {broker_id} is registered in addition to node {node_id}: reassign its partitions \
          (kafka-reassign-partitions.sh), stop it, and remove it with kafka-cluster.sh unregister"
     )]
     OtherBroker { node_id: i32, broker_id: i32 },
     #[error(
-        "{topic}-{partition} has its replicas on {replicas:?}, not on node {node_id} alone: reassign \
-         it with kafka-reassign-partitions.sh, or delete the topic"
+        "{topic}-{partition} has replicas on {replicas:?}, but node {node_id} must be the only \
+         replica: reassign it with kafka-reassign-partitions.sh, or delete the topic"
     )]
     OtherReplicas { topic: Arc<str>, partition: i32, replicas: Vec<i32>, node_id: i32 },
     #[error(
-        "{topic}-{partition} is being reassigned: let that finish, or cancel it with \
-         kafka-reassign-partitions.sh"
+        "{topic}-{partition} is being reassigned: wait for the reassignment to finish, or cancel \
+         it with kafka-reassign-partitions.sh"
     )]
     Reassignment { topic: Arc<str>, partition: i32 },
     #[error(
-        "{topic}-{partition} has no in-sync replica: start Kafka, see that it has a leader, and stop \
-         it cleanly"
+        "{topic}-{partition} has no in-sync replica: start Kafka, check that the partition has a \
+         leader, and shut Kafka down cleanly"
     )]
     NotInSync { topic: Arc<str>, partition: i32 },
     #[error(
-        "topic {topic} is tiered (remote.storage.enable=true), and what lies in remote storage cannot \
-         be read here: turn it off with remote.log.delete.on.disable=true after copying what is needed"
+        "topic {topic} is tiered (remote.storage.enable=true), and Barnabas cannot read remote \
+         storage: copy the records that you need, then disable it with \
+         remote.log.delete.on.disable=true"
     )]
     Tiered { topic: Arc<str> },
     #[error(transparent)]

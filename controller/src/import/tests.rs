@@ -302,7 +302,7 @@ fn only_the_sole_voter_knows_what_is_committed() {
 fn a_contradiction_names_the_record() {
     let mut takeover = node_and(Vec::new());
     let said = takeover.replay(topic()).unwrap_err().to_string();
-    assert!(said.starts_with("a TopicRecord contradicts what came before it"), "{said}");
+    assert!(said.starts_with("a TopicRecord contradicts the preceding records"), "{said}");
     let odd = kafka::ConfigRecord { resource_type: 9, ..Default::default() };
     let error = takeover.replay(KafkaMetadata::Config(odd));
     assert_eq!(error, Err(TakeoverError::UnknownResourceType(9)));

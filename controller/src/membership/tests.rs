@@ -57,7 +57,11 @@ fn a_quorum_does_not_become_even_on_its_way() {
     let mut one = view(&[1], &[1, 2, 3]);
     one.joining = voters(&[2]);
     let only_two = settle(one.clone());
-    assert_eq!(only_two.last().unwrap().voters, voters(&[1]), "the third is waited for");
+    assert_eq!(
+        only_two.last().unwrap().voters,
+        voters(&[1]),
+        "promotion waits for the third voter"
+    );
 
     one.listed = vec![1, 2, 3, 4, 5];
     one.joining = voters(&[2, 3, 4]);
@@ -65,7 +69,7 @@ fn a_quorum_does_not_become_even_on_its_way() {
 
     one.listed = vec![1, 2];
     one.joining = voters(&[2]);
-    assert_eq!(settle(one).last().unwrap().voters, voters(&[1, 2]), "nobody else is wanted");
+    assert_eq!(settle(one).last().unwrap().voters, voters(&[1, 2]), "the desired set is complete");
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn a_joint_change_of_a_former_leader_is_ended_first() {
 fn a_leader_hands_over_before_it_leaves() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     say(&mut three, 1, Standing::Removed(voter(1, 0).directory_id));
-    assert_eq!(three.next(), None, "nobody could take over");
+    assert_eq!(three.next(), None, "no other voter has caught up");
     three.caught_up = voters(&[1, 3]);
     assert_eq!(three.next(), Some(Step::HandOver(voter(3, 0))));
     three.me = voter(3, 0);
@@ -167,6 +171,10 @@ fn what_cannot_be_is_refused_with_a_reason() {
         assert_eq!(code(&three, remove(node_id)), Ok(()));
         say(&mut three, node_id, Standing::Removed(voter(node_id, 0).directory_id));
     }
-    assert_eq!(code(&three, remove(3)), Err(ErrorCode::VoterNotFound), "nobody would be left");
-    assert_eq!(code(&three, remove(2)), Ok(()), "the first answer was lost");
+    assert_eq!(
+        code(&three, remove(3)),
+        Err(ErrorCode::VoterNotFound),
+        "the last voter cannot be removed"
+    );
+    assert_eq!(code(&three, remove(2)), Ok(()), "a retry succeeds");
 }

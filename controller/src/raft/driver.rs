@@ -84,7 +84,7 @@ impl Driver {
             Err(panic) => ControllerState::Failed(panic_message(&*panic).into()),
         };
         if let ControllerState::Failed(reason) = &state {
-            tracing::error!(%reason, "The metadata controller stops");
+            tracing::error!(%reason, "The metadata controller failed and is stopping");
         }
         let Driver { mut node, publisher, mut snapshots, shared, .. } = self;
         publisher.publish(node.take_publication());

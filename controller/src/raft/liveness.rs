@@ -96,7 +96,7 @@ impl Node {
             lost.map(|broker| Expired { broker_id: broker.id, broker_epoch: broker.epoch }),
         );
         for Expired { broker_id, broker_epoch } in silent {
-            tracing::warn!(broker_id, "A broker is silent: others take over what it leads");
+            tracing::warn!(broker_id, "Fencing an unresponsive broker and moving its leaderships");
             // Its answer is of use to nobody: if nothing came of it, the next tick tries again.
             let fence = Command::FenceBroker { broker_id, broker_epoch };
             self.submit(now_ms, 0, fence, Box::new(|_| {}));

@@ -27,7 +27,7 @@ pub enum LookError {
     #[error("{0}")]
     Node(#[from] NodeError),
     #[error(
-        "{} has {bytes} bytes: more than {COPY_BYTES_MAX} are not copied to be looked at",
+        "{} has {bytes} bytes, but at most {COPY_BYTES_MAX} bytes of metadata are copied for inspection",
         path.display()
     )]
     TooLarge { path: PathBuf, bytes: u64 },
@@ -68,7 +68,7 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), LookError> {
         for entry in fs::read_dir(&here).map_err(files::io("list", &here))? {
             let entry = entry.map_err(files::io("list", &here))?;
             let path = entry.path();
-            let metadata = entry.metadata().map_err(files::io("look at", &path))?;
+            let metadata = entry.metadata().map_err(files::io("stat", &path))?;
             if metadata.is_dir() {
                 folders.push(folder.join(entry.file_name()));
             } else if metadata.is_file() && files::is_read_at_start(&entry.file_name()) {
@@ -140,7 +140,7 @@ fn remove_left_behind(temporary: &Path) {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "A copy could not be removed");
+            tracing::warn!(path = %self.path.display(), %error, "Failed to remove a temporary copy of the metadata");
         }
     }
 }

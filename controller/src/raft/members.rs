@@ -248,13 +248,13 @@ impl Node {
         let at = LogPosition { index: raft.raft_log.last_index() + 1, term: raft.term };
         let context = encoding::encode_voters_entry(after);
         if let Err(error) = self.raw.propose_conf_change(context, change) {
-            tracing::debug!(%error, "The change of voters is put off");
+            tracing::debug!(%error, "Postponing a quorum membership change");
             return;
         }
         speculative.voters = after.clone();
         speculative.last_applied = at;
         tracing::info!(
-            voters = ?after.voters, learners = ?after.learners, "The members of the quorum change"
+            voters = ?after.voters, learners = ?after.learners, "Changing the members of the metadata quorum"
         );
     }
 

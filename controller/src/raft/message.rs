@@ -13,12 +13,14 @@ pub enum MessageError {
     /// Raft makes this kind for itself, or for the application.
     #[error("a peer must not send raft messages of kind {0}")]
     Kind(i8),
-    #[error("there is no kind {0} of entries")]
+    #[error("unknown raft entry kind {0}")]
     EntryKind(i8),
     /// Raft takes the first entry of a question for granted, and no term in it.
-    #[error("a question for the commit index has {entries} entries and the term {term}")]
+    #[error(
+        "a read index request must have 1 entry and term 0, but has {entries} entries and term {term}"
+    )]
     ReadIndex { entries: usize, term: u64 },
-    #[error("the snapshot in a message cannot be used: {0}")]
+    #[error("invalid snapshot in a raft message: {0}")]
     Snapshot(String),
 }
 

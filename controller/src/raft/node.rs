@@ -96,7 +96,7 @@ pub struct Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node")
+        f.debug_struct("RaftNode")
             .field("config", &self.config)
             .field("last_applied", &self.image.last_applied)
             .field("ready", &self.is_ready())
@@ -217,7 +217,11 @@ impl Node {
     /// the one that came in its place, and must not answer with what that one has promised.
     pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), NodeError> {
         if message.term.cast_unsigned().saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
-            tracing::warn!(from, term = message.term, "Dropped a message of an impossible term");
+            tracing::warn!(
+                from,
+                term = message.term,
+                "Dropped a raft message with an implausibly high term"
+            );
             return Ok(());
         }
         if recovery::is_recovery_message(&message) {
@@ -227,7 +231,7 @@ impl Node {
         let message = match message::decode(message) {
             Ok(message) => message,
             Err(error) => {
-                tracing::warn!(from, %error, "Dropped a message of another controller");
+                tracing::warn!(from, %error, "Dropped an invalid raft message from another controller");
                 return Ok(());
             }
         };
@@ -377,7 +381,7 @@ impl Node {
             assert_eq!(
                 entry.index,
                 self.image.last_applied.index + 1,
-                "raft gives every committed entry once and in order"
+                "raft delivers each committed entry once and in order"
             );
             let before = self.image.voters.clone();
             replay_entry(&mut self.image, &entry)?;
@@ -436,7 +440,10 @@ impl Node {
         if let Some(speculative) = &mut self.speculative
             && speculative.last_applied == self.image.last_applied
         {
-            debug_assert_eq!(*speculative, self.image, "replay gives what was decided");
+            debug_assert_eq!(
+                *speculative, self.image,
+                "the applied image must equal the speculative one"
+            );
             *speculative = self.image.clone();
         }
     }

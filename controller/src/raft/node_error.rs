@@ -12,19 +12,19 @@ use crate::record::encoding::RecordError;
 pub enum NodeError {
     #[error("{0}")]
     Store(#[from] StoreError),
-    #[error("raft fails: {0}")]
+    #[error("raft error: {0}")]
     Raft(#[from] raft::Error),
     #[error("the newest snapshot cannot be used: {0}")]
     Snapshot(#[from] SnapshotError),
     #[error("entry {index} of the metadata log cannot be read: {source}")]
     Record { index: u64, source: RecordError },
-    #[error("entry {index} of the metadata log contradicts what came before it: {source}")]
+    #[error("entry {index} of the metadata log contradicts the preceding entries: {source}")]
     Apply { index: u64, source: ApplyError },
     /// It has heard of what is no part of the cluster's metadata any more, or was never.
     #[error(
-        "the cluster has gone on without metadata that this node knows: 'barnabas storage only-voter' was \
-         used, or an old copy. Start this node again: it takes over what the cluster knows now, and keeps \
-         the logs of all others"
+        "this node's metadata has diverged from the cluster's, because 'barnabas storage \
+         only-voter' was used or an old backup was restored. Restart this node: it adopts the \
+         cluster's current metadata and keeps the logs of topics that the cluster no longer knows"
     )]
     Parted,
     #[error(
@@ -39,12 +39,12 @@ pub enum NodeError {
 }
 
 /// The fix for a damaged metadata store.
-const DAMAGED_METADATA_REMEDY: &str = "where this node is the only controller, \
-    restore the whole folder __cluster_metadata-1 from a copy that was made while the node was stopped, \
-    and stop the brokers that are no controllers meanwhile. What was changed since then of topics, \
-    settings and their like is lost, and no record. Without a copy the topics cannot be served any more: \
-    'barnabas log dump --records' shows what they hold. In a cluster with several controllers, remove \
-    the folder __cluster_metadata-1 instead: the node then fetches the metadata from the others";
+const DAMAGED_METADATA_REMEDY: &str = "if this node is the only controller, stop the broker-only nodes and restore the whole \
+     directory __cluster_metadata-1 from a backup that was taken while the node was stopped. \
+     Later changes to topics, configs and other metadata are lost, but no records are. Without a \
+     backup the topics cannot be served: 'barnabas log dump --records' shows their contents. In a \
+     cluster with several controllers, remove the directory __cluster_metadata-1 instead: the \
+     node then fetches the metadata from the others";
 
 impl NodeError {
     /// Whether what is stored is not what was written.
@@ -67,9 +67,9 @@ impl NodeError {
     /// The error for who runs the node: with what helps, if something does.
     pub fn with_remedy(&self) -> String {
         if self.is_damage() {
-            format!("{self}. What helps: {DAMAGED_METADATA_REMEDY}")
+            format!("{self}. To recover: {DAMAGED_METADATA_REMEDY}")
         } else if matches!(self, Self::Parted) {
-            format!("{self}. Before that, remove its folder __cluster_metadata-1")
+            format!("{self}. Before the restart, remove its directory __cluster_metadata-1")
         } else {
             self.to_string()
         }

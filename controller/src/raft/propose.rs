@@ -72,7 +72,7 @@ impl Node {
         for (records, data) in entries {
             if let Err(error) = self.propose_entry(records, data) {
                 if let ControllerError::Internal(error) = &error {
-                    tracing::error!(%error, ?command, "a decision cannot be proposed");
+                    tracing::error!(%error, ?command, "Failed to propose the records of a controller command");
                 }
                 return reply(Err(error));
             }
@@ -122,7 +122,7 @@ fn try_decide(
 ) -> Result<Decision, ControllerError> {
     catch_unwind(AssertUnwindSafe(|| decide(image, command, context))).map_err(|panic| {
         let reason = panic_message(&*panic);
-        tracing::error!(reason, ?command, "A decision has panicked");
+        tracing::error!(reason, ?command, "A controller command panicked");
         ControllerError::Internal(reason.to_owned())
     })
 }

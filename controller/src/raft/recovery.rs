@@ -197,9 +197,10 @@ impl Node {
         }
         if !self.recovery.has_probed || self.contacts.now().is_multiple_of(LOG_INTERVAL_TICKS) {
             tracing::warn!(
-                "The metadata of this node was restored, copied or lost and may be out of date. The \
-                 node rejoins the quorum when the controllers {voters:?} have responded. Start them, and \
-                 replace any that is gone for good by an empty node with the same node.id"
+                "The metadata of this node was restored, copied or lost and may be out of date. \
+                 The node rejoins the quorum when the controllers {voters:?} have responded. \
+                 Start them, and replace any that is permanently lost with an empty node that has \
+                 the same node.id"
             );
         }
         self.recovery.has_probed = true;

@@ -172,18 +172,19 @@ impl SledStore {
                 let path = self.path.clone();
                 return Err(StoreError::NewerFormat { path, found, known: FORMAT });
             }
-            Some(_) | None => return Err(self.corrupt("the format is missing".to_owned())),
+            Some(_) | None => return Err(self.corrupt("the format version is missing".to_owned())),
         }
         if let Some(value) = self.get(&Key::HardState)? {
             let fields = values::numbers::<3>(&value);
-            let [term, vote, commit] =
-                fields.ok_or_else(|| self.corrupt("the vote has a wrong size".to_owned()))?;
+            let [term, vote, commit] = fields
+                .ok_or_else(|| self.corrupt("the hard state has an invalid size".to_owned()))?;
             self.hard_state = HardState { term, vote, commit, ..HardState::default() };
         }
         if let Some(value) = self.get(&Key::Truncated)? {
             let fields = values::numbers::<2>(&value);
-            let [index, term] =
-                fields.ok_or_else(|| self.corrupt("the start has a wrong size".to_owned()))?;
+            let [index, term] = fields.ok_or_else(|| {
+                self.corrupt("the log start position has an invalid size".to_owned())
+            })?;
             self.truncated = LogPosition { index, term };
         }
         self.load_entries()?;
@@ -191,7 +192,7 @@ impl SledStore {
         let (durable, last) = (self.durable.at(), self.last());
         if durable.index > last.index {
             return Err(self.corrupt(format!(
-                "the log ends at entry {} but went to entry {} before",
+                "the log ends at entry {} but was previously durable up to entry {}",
                 last.index, durable.index
             )));
         }
@@ -206,12 +207,12 @@ impl SledStore {
             let (key, value) = item.map_err(|source| self.sled_error(source))?;
             let value = values::checked(&key, &value).map_err(|what| self.corrupt(what))?;
             let (index, part) = values::entry_key(&key)
-                .ok_or_else(|| self.corrupt("an entry has a wrong key".to_owned()))?;
+                .ok_or_else(|| self.corrupt("an entry has an invalid key".to_owned()))?;
             let (entry_parts, term, _) = values::piece(value)
                 .ok_or_else(|| self.corrupt(format!("entry {index} is too short")))?;
             if (index, part) != next || part > 0 && entry_parts != parts || entry_parts == 0 {
                 return Err(self.corrupt(format!(
-                    "entry {index} part {part} follows where entry {} part {} should be",
+                    "found entry {index} part {part}, but expected entry {} part {}",
                     next.0, next.1
                 )));
             }
@@ -478,7 +479,7 @@ fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
     if files::remove_sled_snapshots(&sled_dir) == 0 {
         return Err(sled_error(path, first));
     }
-    tracing::warn!(error = %first, "Opening the metadata store without its shortcut file");
+    tracing::warn!(error = %first, "Opening the metadata store without sled's page table snapshot");
     try_open_sled(&sled_dir).map_err(|source| sled_error(path, source))
 }
 
@@ -492,7 +493,7 @@ fn try_open_sled(sled_dir: &Path) -> sled::Result<sled::Db> {
         let config =
             sled::Config::new().path(sled_dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let opened = catch_unwind(AssertUnwindSafe(|| config.open())).unwrap_or_else(|_| {
-            Err(sled::Error::ReportableBug("it panics while it is opened".to_owned()))
+            Err(sled::Error::ReportableBug("sled panicked while opening the database".to_owned()))
         });
         match opened {
             Err(sled::Error::Io(error))

@@ -19,9 +19,9 @@ const CRC_SIZE: usize = 4;
 /// Why bytes are not a snapshot that this release reads.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    #[error("it is cut short: {0} bytes")]
+    #[error("it is truncated at {0} bytes")]
     Truncated(usize),
-    #[error("it does not begin as a snapshot does")]
+    #[error("it does not start with the snapshot magic bytes")]
     NotASnapshot,
     #[error("it has format {0}, written by a newer release; this one reads format 1")]
     NewerFormat(u16),

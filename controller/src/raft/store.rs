@@ -24,9 +24,9 @@ use crate::record::encoding;
 pub enum StoreError {
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    #[error("the metadata store {} fails: {source}", path.display())]
+    #[error("the metadata store {} failed: {source}", path.display())]
     Sled { path: PathBuf, source: sled::Error },
-    #[error("the metadata in {} is damaged: {what}", path.display())]
+    #[error("the metadata in {} is corrupt: {what}", path.display())]
     Corrupt { path: PathBuf, what: String },
     #[error(
         "the metadata in {} has format {found}, written by a newer release; this one reads up to \

@@ -31,9 +31,9 @@ const PRODUCER_IDS_LEFT_OUT: i64 = 1_000_000;
 pub enum SurvivorError {
     #[error("{0}")]
     Node(#[from] NodeError),
-    #[error("it knows no cluster: there is nothing to go on with")]
+    #[error("it has no cluster metadata to recover from")]
     Empty,
-    #[error("it is the only voter already")]
+    #[error("it is already the only voter")]
     Alone,
 }
 

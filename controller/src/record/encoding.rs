@@ -69,19 +69,19 @@ pub enum RecordError {
     #[error("the entry has format {0}, a newer release wrote it; this one reads format 1")]
     NewerEntry(u8),
     #[error(
-        "a record of kind {kind}, version {version}, was written by a newer release and \
-         cannot be left out; this release reads that kind up to version {known}"
+        "a record of kind {kind}, version {version}, was written by a newer release and cannot be \
+         skipped; this release reads that kind up to version {known}"
     )]
     NewerRecord { kind: u8, version: u8, known: u8 },
-    #[error("a record of kind {kind} has {left} bytes too many")]
+    #[error("a record of kind {kind} has {left} trailing bytes")]
     TrailingBytes { kind: u8, left: usize },
-    #[error("it changes the voters to nobody in particular")]
+    #[error("the voter change entry contains no voters")]
     NoVoters,
-    #[error("a record names the config resource type {0}, which does not exist")]
+    #[error("a record has the unknown config resource type {0}")]
     UnknownResourceType(i8),
-    #[error("a record says {0} of a controller's vote, which means nothing")]
+    #[error("a controller registration has the unknown voter override {0}")]
     UnknownStanding(u8),
-    #[error("a record is damaged: {0}")]
+    #[error("a record is corrupt: {0}")]
     Damaged(#[from] WireError),
 }
 

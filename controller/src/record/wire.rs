@@ -12,7 +12,7 @@ pub enum WireError {
     Truncated { what: &'static str, needed: usize, remaining: usize },
     #[error("a string is not UTF-8")]
     NotUtf8,
-    #[error("{0} is not a value of an option or a flag")]
+    #[error("{0} is not a valid boolean or option tag")]
     BadFlag(u8),
 }
 

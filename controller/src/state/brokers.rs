@@ -81,7 +81,7 @@ fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result
     if dirs.windows(2).any(|pair| pair[0] == pair[1]) || dirs.contains(&Uuid::ZERO) {
         return Err(ApiError::new(
             ErrorCode::InvalidRegistration,
-            "The log directories of a broker need ids that differ from each other.",
+            "The log directories of a broker must have distinct, non-zero IDs.",
         ));
     }
     Ok(())
@@ -123,8 +123,8 @@ pub(super) fn unregister(
         return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
-                "Broker {broker_id} has the only replica of {}. Move them to other brokers or delete \
-                 their topics first.",
+                "Broker {broker_id} has the only replica of {}. Reassign these partitions to \
+                 other brokers or delete their topics first.",
                 orphans.join(", ")
             ),
         ));

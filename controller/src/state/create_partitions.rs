@@ -90,8 +90,8 @@ fn add_partitions(
     if context.rules.internal_replication_factor(&topic.name).is_some() {
         return Err(ApiError::new(
             ErrorCode::InvalidPartitions,
-            "Its number of partitions says where each group or transactional id is kept, and cannot \
-             change.",
+            "The partition count of this internal topic cannot change, because it determines the \
+             coordinator of each group or transactional ID.",
         ));
     }
     let replicas = topic.partition(0).map_or(0, |partition| partition.replicas.len());

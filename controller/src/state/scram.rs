@@ -35,7 +35,7 @@ pub(super) fn decide(
         judge(&mut judged, &credential.user, || set(credential));
     }
     if judged.len() > RECORDS_PER_USER_OP_MAX {
-        let message = format!("One request changes {RECORDS_PER_USER_OP_MAX} users at most");
+        let message = format!("A request can change at most {RECORDS_PER_USER_OP_MAX} users");
         let result = Err(ApiError::new(ErrorCode::PolicyViolation, message));
         return judged
             .into_keys()
@@ -97,7 +97,7 @@ fn set(credential: &ScramCredential) -> Result<MetadataRecord, ApiError> {
     check_user(&credential.user, credential.mechanism)?;
     let refused = |why| Err(ApiError::new(ErrorCode::UnacceptableCredential, why));
     if credential.salt.len() > SALT_BYTES_MAX {
-        return refused("Too long a salt");
+        return refused("Salt is too long");
     }
     match credential.iterations {
         ..SCRAM_ITERATIONS_MIN => refused("Too few iterations"),

@@ -51,7 +51,7 @@ fn first_difference(expected: &str, actual: &str) -> String {
         Some((number, (expected, actual))) => {
             format!("line {}: expected\n{expected}\nbut got\n{actual}", number + 1)
         }
-        None => "one is longer than the other".to_owned(),
+        None => "the outputs differ in length".to_owned(),
     }
 }
 
@@ -117,7 +117,7 @@ impl Cluster {
         let (rules, log_reports, purse) = (&self.rules, &self.log_reports, Purse::default());
         let context = Context { rules, now_ms: 0, seed, node_id: 1, purse, log_reports };
         let decision = decide(&self.image, command, &context);
-        assert_eq!(decision, decide(&self.image, command, &context), "a decision is a function");
+        assert_eq!(decision, decide(&self.image, command, &context), "decisions are deterministic");
         let records = decode_entry(&encode_entry(&decision.records)).unwrap();
         assert_eq!(records, decision.records);
         let position = LogPosition { index: self.image.last_applied.index + 1, term: 1 };

@@ -107,7 +107,7 @@ mod tests {
         let Ok(QuorumRecord::LeaderChange(change)) =
             decoded(ControlRecordType::LeaderChange, &newer)
         else {
-            panic!("a leader change");
+            panic!("expected a leader change");
         };
         assert_eq!(change.leader_id, 7);
     }

@@ -88,7 +88,7 @@ pub enum ControlError {
     #[error("invalid version {0} in a control record")]
     Version(i16),
     /// The record is of another type than the one asked for.
-    #[error("the control record is not the end of a transaction")]
+    #[error("the control record is not a transaction marker")]
     NotEndOfTransaction,
 }
 

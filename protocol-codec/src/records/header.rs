@@ -204,7 +204,7 @@ impl std::fmt::Debug for Attributes {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum BatchError {
     /// Fewer bytes than the batch says it has.
-    #[error("the batch needs {needed} bytes and {available} are there")]
+    #[error("the batch needs {needed} bytes, but only {available} are available")]
     Truncated {
         /// Bytes that the batch, or its header, takes.
         needed: usize,
@@ -212,7 +212,7 @@ pub enum BatchError {
         available: usize,
     },
     /// A batch length that leaves no room for the header.
-    #[error("batch length {length} is not possible: a batch has at least {} bytes after its length", BATCH_OVERHEAD - LOG_OVERHEAD)]
+    #[error("invalid batch length {length}: the minimum is {}", BATCH_OVERHEAD - LOG_OVERHEAD)]
     InvalidLength {
         /// The batch length as found.
         length: i32,

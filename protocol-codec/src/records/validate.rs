@@ -203,10 +203,10 @@ pub enum RecordError {
         found: i32,
     },
     /// The batch could not be compressed as the topic asks.
-    #[error("the batch could not be compressed as the topic asks: {0}")]
+    #[error("failed to recompress the batch with the topic's compression.type: {0}")]
     Recompress(String),
     /// Single records were refused, and the batch with them.
-    #[error("{total} records were refused")]
+    #[error("{total} records were rejected")]
     Refused {
         /// Whether a timestamp is among the reasons, which decides the code.
         timestamp: bool,

@@ -9,7 +9,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum DecodeError {
     /// A value or a length reaches past the end of the frame.
-    #[error("{wanted} bytes announced, {remaining} left")]
+    #[error("expected {wanted} bytes, but only {remaining} remain")]
     Truncated {
         /// Bytes that the value needs, or the least number that the announced elements need.
         wanted: usize,
@@ -17,13 +17,13 @@ pub enum DecodeError {
         remaining: usize,
     },
     /// Null where the version has no null.
-    #[error("null where the version does not allow it")]
+    #[error("unexpected null in a field that is not nullable in this version")]
     UnexpectedNull,
     /// Kafka's limit for every string: 32,767 bytes.
-    #[error("a string of {0} bytes")]
+    #[error("a string of {0} bytes exceeds the limit of 32767")]
     StringTooLong(usize),
     /// A variable-length integer that does not end, or does not fit its type.
-    #[error("a varint that does not fit its type")]
+    #[error("a varint overflows its type")]
     VarintTooLong,
     /// The request holds more array elements than [`MAX_ELEMENTS`](super::MAX_ELEMENTS).
     #[error("too many array elements in one message")]

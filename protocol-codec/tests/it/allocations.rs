@@ -1,7 +1,10 @@
 //! An allocator that counts what each thread holds, to check what decoding allocates. The fuzz
 //! targets use this file too.
 
-#![allow(unsafe_code, reason = "an allocator is unsafe by its nature; this one adds counters only")]
+#![allow(
+    unsafe_code,
+    reason = "implementing an allocator requires unsafe; this one only adds counters"
+)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

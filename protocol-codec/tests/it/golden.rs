@@ -73,7 +73,7 @@ pub(crate) fn headers() -> impl Iterator<Item = Headers> {
 
 fn words<const N: usize>(line: &'static str) -> [&'static str; N] {
     let words: Vec<_> = line.split(' ').collect();
-    words.try_into().unwrap_or_else(|words| panic!("{N} words are expected: {words:?}"))
+    words.try_into().unwrap_or_else(|words| panic!("expected {N} words: {words:?}"))
 }
 
 fn numbers(list: &str) -> Vec<i16> {

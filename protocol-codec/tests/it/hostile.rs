@@ -23,10 +23,11 @@ fn decode(line: &Golden, version: i16, bytes: Vec<u8>) -> bool {
     let checked = catch_unwind(AssertUnwindSafe(|| {
         let (decoded, peak) = peak_of(|| line.decode(version, bytes.clone()));
         let limit = allocation_limit(length);
-        assert!(peak <= limit, "{peak} bytes are allocated for {length}");
+        assert!(peak <= limit, "{peak} bytes were allocated for a frame of {length}");
         let Ok(decoded) = decoded else { return false };
         let written = decoded.encoded(version);
-        let again = line.decode(version, written.clone()).expect("what was written can be read");
+        let again =
+            line.decode(version, written.clone()).expect("the re-encoded message must decode");
         assert_eq!(again.encoded(version), written);
         true
     }));
@@ -55,7 +56,7 @@ fn every_truncation_is_an_error() {
         assert!(decode(&line, version, line.bytes.to_vec()));
         for length in 0..line.bytes.len() {
             let cut = line.bytes[..length].to_vec();
-            assert!(!decode(&line, version, cut), "{} cut to {length}", line.title(version));
+            assert!(!decode(&line, version, cut), "{} truncated to {length}", line.title(version));
         }
     }
 }

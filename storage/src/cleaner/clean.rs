@@ -35,7 +35,7 @@ const BUFFER_BYTES_MIN: usize = 4096;
 #[derive(Debug, Error)]
 pub(crate) enum CleanError {
     /// The log was truncated, deleted or shortened, or the cleaner is to stop: nothing is wrong.
-    #[error("the cleaning was given up")]
+    #[error("compaction was aborted")]
     Aborted,
     /// The disk has no room for the new segment: later, perhaps.
     #[error("there is no space for a new segment of up to {needed} bytes")]

@@ -83,7 +83,7 @@ pub(crate) enum FilterError {
     Compress(#[from] CompressError),
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
-    #[error("the batch would have more than 2147483647 bytes")]
+    #[error("the batch would exceed 2147483647 bytes")]
     TooLarge,
 }
 

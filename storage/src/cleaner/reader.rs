@@ -91,7 +91,7 @@ impl<'a> BatchReader<'a> {
         };
         let left = self.end - at;
         if needed as u64 > left {
-            let text = format!("the batch has {needed} bytes and {left} are there");
+            let text = format!("the batch needs {needed} bytes but only {left} remain");
             return Err(self.segment.corrupt(at, text));
         }
         self.fill(needed).map(Step::Read)
@@ -129,7 +129,7 @@ impl<'a> BatchReader<'a> {
             read_at_most(&*self.file, target, at).map_err(|error| self.segment.io_error(error))?;
         self.filled += read;
         if self.filled < needed {
-            return Err(self.segment.corrupt(at, "the file ends too early"));
+            return Err(self.segment.corrupt(at, "unexpected end of file"));
         }
         Ok(read)
     }
@@ -143,7 +143,7 @@ fn offset_after(
     due: i64,
 ) -> Result<i64, SegmentError> {
     if header.base_offset < due || header.last_offset_delta < 0 {
-        let text = format!("offset {} where {due} is due", header.base_offset);
+        let text = format!("found offset {}, expected at least {due}", header.base_offset);
         return Err(segment.corrupt(at, text));
     }
     Ok(header.next_offset())

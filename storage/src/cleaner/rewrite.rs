@@ -44,7 +44,7 @@ impl Cleaning<'_> {
                 return Err(error);
             }
             Ok(()) if cleaned.is_the_original() => {
-                tracing::debug!(log = %self.log.topic_partition(), %first, "All of it stays");
+                tracing::debug!(log = %self.log.topic_partition(), %first, "Segment is unchanged by cleaning");
                 return Ok(());
             }
             Ok(()) => {}
@@ -174,7 +174,7 @@ impl Cleaning<'_> {
                 self.begin(cleaned, segment)?;
             }
             if left.is_some_and(|left| !cleaned.note(&left)) {
-                let reason = "the offset lies too far from the first one of its segment";
+                let reason = "the offset is too far from the base offset of its segment";
                 return Err(segment.corrupt(at, reason).into());
             }
             if cleaned.pending.len() >= self.buffer_bytes() {

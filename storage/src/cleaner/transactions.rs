@@ -114,7 +114,7 @@ mod tests {
     fn records_of_an_aborted_transaction_go_and_its_marker_waits_for_the_next_time() {
         let mut transactions = CleanedTransactions::default();
         transactions.add_aborted([aborted(1, 10, 12), aborted(2, 11, 20)]);
-        assert!(!transactions.on_batch(&batch(1, 5)), "of an earlier transaction of producer 1");
+        assert!(!transactions.on_batch(&batch(1, 5)), "an earlier transaction of producer 1");
         let early = transactions.on_control(&batch(1, 6), marker(ControlRecordType::Commit));
         assert_eq!(early, MarkerVerdict { may_go: false, aborted: None });
         assert!(transactions.on_batch(&batch(1, 10)));

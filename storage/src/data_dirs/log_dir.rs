@@ -188,7 +188,7 @@ impl LogDir {
     pub fn set_full(&self, full: bool) {
         if self.full.swap(full, Ordering::AcqRel) != full {
             if full {
-                tracing::error!(dir = %self.path.display(), "Log directory is out of space: appends are refused");
+                tracing::error!(dir = %self.path.display(), "Log directory is out of space: appends are rejected");
             } else {
                 tracing::info!(dir = %self.path.display(), "Log directory has space again");
             }

@@ -24,7 +24,7 @@ const NEEDED_BYTES: u64 = 2 * RESERVE_BYTES;
 /// Gives the room back to the disk.
 pub(crate) fn give_up(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
-        tracing::warn!(dir = %dir.path().display(), "The reserve for a full disk is in use");
+        tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
     }
 }
 

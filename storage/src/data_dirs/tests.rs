@@ -175,8 +175,8 @@ fn nothing_is_formatted_over_data() {
     make_dir(&fs, "/b/orders-0");
     assert_eq!(
         message(open(&fs, &[A, B])),
-        "/b is not empty (it holds orders-0) and has no meta.properties: \
-         nothing is formatted over it, choose an empty directory"
+        "/b is not empty (it holds orders-0) and has no meta.properties: it will not be \
+         formatted; choose an empty directory"
     );
     // Nothing was changed, not even in the empty directory.
     assert!(MetaProperties::read(&fs, Path::new(A)).unwrap().is_none());
@@ -301,8 +301,7 @@ fn damaged_meta_properties_are_named() {
     let file = fs.open(Path::new("/a/meta.properties"), OpenMode::ReadWrite).unwrap();
     file.set_len(3).unwrap();
     let said = message(open(&fs, &[A]));
-    let start =
-        "Cannot read /a/meta.properties: version is missing. No record is lost with it: restore";
+    let start = "Cannot read /a/meta.properties: version is missing. No records are lost: restore";
     assert!(said.starts_with(start), "{said}");
 }
 

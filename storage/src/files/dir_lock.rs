@@ -25,8 +25,9 @@ pub const LOCK_FILE: &str = ".lock";
 pub enum LockError {
     /// It begins with Kafka's words.
     #[error(
-        "Failed to acquire lock on file .lock in {}. A Kafka instance in another process or thread is using this directory. \
-         That may be a Barnabas too: each needs log.dirs of its own.",
+        "Failed to acquire lock on file .lock in {}. A Kafka instance in another process or \
+         thread is using this directory. It may also be another Barnabas node: each node needs \
+         its own log.dirs.",
         dir.display()
     )]
     Held { dir: PathBuf },

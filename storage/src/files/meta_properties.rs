@@ -38,13 +38,13 @@ pub struct MetaProperties {
 pub enum MetaPropertiesError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is not text")]
+    #[error("the file is not text")]
     NotText,
     #[error("{key} is missing")]
     Missing { key: &'static str },
-    #[error("{key} has the value '{value}'")]
+    #[error("{key} has the invalid value '{value}'")]
     Malformed { key: &'static str, value: String },
-    #[error("its version is {version}, and 1 is the only one that is understood")]
+    #[error("unsupported version {version}, expected 1")]
     UnknownVersion { version: i32 },
 }
 
@@ -53,7 +53,7 @@ impl MetaPropertiesError {
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
             Self::NotText | Self::Missing { .. } | Self::Malformed { .. } => {
-                ". No record is lost with it: restore it from a copy, or mend its lines by hand: \
+                ". No records are lost: restore the file from a backup, or fix it by hand: \
                  version=1, node.id, directory.id, and cluster.id as in the other log directories"
             }
             Self::Io(_) | Self::UnknownVersion { .. } => "",
@@ -193,14 +193,14 @@ mod tests {
         let message = |text: &str| MetaProperties::decode(text.as_bytes()).unwrap_err().to_string();
         assert_eq!(message(""), "version is missing");
         assert_eq!(message("version=1\nnode.id=1"), "cluster.id is missing");
+        assert_eq!(message("version=0\nbroker.id=1\n"), "unsupported version 0, expected 1");
         assert_eq!(
-            message("version=0\nbroker.id=1\n"),
-            "its version is 0, and 1 is the only one that is understood"
+            message("version=1\ncluster.id=x\nnode.id=one"),
+            "node.id has the invalid value 'one'"
         );
-        assert_eq!(message("version=1\ncluster.id=x\nnode.id=one"), "node.id has the value 'one'");
         assert_eq!(
             message("version=1\ncluster.id=x\nnode.id=1\ndirectory.id=!"),
-            "directory.id has the value '!'"
+            "directory.id has the invalid value '!'"
         );
         assert!(MetaProperties::decode(&[0xff]).is_err());
     }

@@ -29,7 +29,7 @@ pub enum PartitionMetadataError {
     Blank,
     #[error("malformed: '{text}'")]
     Malformed { text: String },
-    #[error("its version is {version}, and 0 is the only one that is understood")]
+    #[error("unsupported version {version}, expected 0")]
     UnknownVersion { version: i32 },
 }
 

@@ -63,13 +63,11 @@ pub struct SealedSums {
 pub enum SealedSumsError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is of version {0}, and {VERSION} is the newest that is understood")]
+    #[error("unsupported version {0}, expected at most {VERSION}")]
     NewerVersion(u32),
     #[error("line {number} is malformed: '{text}'")]
     Malformed { number: usize, text: String },
-    #[error(
-        "its own checksum does not fit (stored crc = {stored:08x}, computed crc = {computed:08x})"
-    )]
+    #[error("checksum mismatch (stored crc = {stored:08x}, computed crc = {computed:08x})")]
     Checksum { stored: u32, computed: u32 },
 }
 
@@ -267,7 +265,7 @@ pub(crate) fn forget(fs: &dyn Fs, dir: &Path, is_changed: impl Fn(i64) -> bool) 
         Err(SealedSumsError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => Err(error),
         Err(error) => {
             let path = dir.join(SEALED_SUMS_FILE);
-            tracing::warn!(path = %path.display(), %error, "Making the sums of sealed files anew");
+            tracing::warn!(path = %path.display(), %error, "Rebuilding the checksums of sealed files");
             SealedSums::default().write(fs, dir)
         }
     }
@@ -322,7 +320,7 @@ mod tests {
         fs.sync_dir(Path::new("/")).unwrap();
         let sealed = SealedFiles::default();
         drop(sealed.forget(&fs, dir, |_| true).unwrap());
-        assert!(!fs.exists(&dir.join(SEALED_SUMS_FILE)).unwrap(), "nothing to forget");
+        assert!(!fs.exists(&dir.join(SEALED_SUMS_FILE)).unwrap(), "nothing to invalidate");
         some().write(&fs, dir).unwrap();
         drop(sealed.forget(&fs, dir, |base| base >= 7).unwrap());
         fs.crash();

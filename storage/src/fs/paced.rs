@@ -29,7 +29,7 @@ impl PacedFs {
 
 impl fmt::Debug for PacedFs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PacedFs").field("inner", &self.inner).finish_non_exhaustive()
+        f.debug_struct("ThrottledFs").field("inner", &self.inner).finish_non_exhaustive()
     }
 }
 
@@ -83,7 +83,7 @@ struct PacedFile {
 
 impl fmt::Debug for PacedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PacedFile").field("inner", &self.inner).finish_non_exhaustive()
+        f.debug_struct("ThrottledFile").field("inner", &self.inner).finish_non_exhaustive()
     }
 }
 

@@ -41,7 +41,9 @@ impl BatchFile {
         let header = BatchHeader::read(&head).map_err(|error| self.damaged(&error))?;
         let size = header.size();
         if size as u64 > left {
-            return Err(self.damaged(&format!("a batch of {size} bytes, {left} are left")));
+            return Err(
+                self.damaged(&format!("the batch needs {size} bytes but only {left} remain"))
+            );
         }
         let mut bytes = vec![0; size];
         self.read(&mut bytes)?;
@@ -149,7 +151,7 @@ mod tests {
             let bytes = [&good, bad].concat();
             let (fs, dir) = dir_with(&[("00000000000000000000.log", &bytes)]);
             let text = count(&fs, &dir).unwrap_err().to_string();
-            let place = format!("00000000000000000000.log is damaged at position {}", good.len());
+            let place = format!("00000000000000000000.log is corrupt at position {}", good.len());
             assert!(text.contains(&place), "{text}");
         }
     }

@@ -91,7 +91,7 @@ impl BatchReader {
         let there = self.reader.end().saturating_sub(position);
         let size = header.size() as u64;
         if size > there {
-            let text = format!("it has {size} bytes and {there} are there");
+            let text = format!("it needs {size} bytes but only {there} remain");
             return Err(BatchReadError::Torn(text));
         }
         self.position = position + size;
@@ -132,7 +132,7 @@ impl BatchReader {
         Ok(match error {
             BatchError::Truncated { .. } => BatchReadError::Torn(text),
             BatchError::InvalidLength { length: 0 } if self.is_zero_from(position)? => {
-                BatchReadError::Torn("nothing but zeros follows".to_owned())
+                BatchReadError::Torn("only zeros follow".to_owned())
             }
             _ => BatchReadError::Corrupt(text),
         })

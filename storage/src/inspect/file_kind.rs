@@ -99,7 +99,7 @@ fn list_with(
     if entries.iter().any(shows_it) {
         return Ok(entries);
     }
-    let what = "it is no log directory: it holds neither meta.properties nor partitions";
+    let what = "not a log directory: it contains neither meta.properties nor partitions";
     Err(io::Error::new(io::ErrorKind::InvalidInput, what))
 }
 

@@ -45,7 +45,7 @@ pub enum KafkaMetadataError {
     Segment(#[from] SegmentError),
     #[error("{} ends at offset {end}, but {} begins at offset {start}", dir.display(), next.display())]
     Gap { dir: PathBuf, end: i64, next: PathBuf, start: i64 },
-    #[error("{} holds neither a whole snapshot nor a log", .0.display())]
+    #[error("{} contains neither a complete snapshot nor a log", .0.display())]
     Empty(PathBuf),
 }
 
@@ -174,7 +174,7 @@ fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentEr
     }
     match records.first() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotHeader(_))) => {}
-        _ => return Err(file.damaged(&"a snapshot without its header")),
+        _ => return Err(file.damaged(&"the snapshot has no header")),
     }
     match records.last() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotFooter(_))) => Ok(records),

@@ -47,7 +47,7 @@ use crate::journal::{Journal, JournalError};
 /// Why a directory cannot be repaired. Every text is one sentence.
 #[derive(Debug, Error)]
 pub enum RepairError {
-    #[error("{} is no log directory: it has no {META_PROPERTIES_FILE}", .0.display())]
+    #[error("{} is not a log directory: it has no {META_PROPERTIES_FILE}", .0.display())]
     NoLogDir(PathBuf),
     #[error("{0} Stop it first.")]
     InUse(LockError),
@@ -55,7 +55,7 @@ pub enum RepairError {
     Io { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Journal(#[from] JournalError),
-    #[error("{} cannot be cut: there is no room to keep what is cut off", .0.display())]
+    #[error("cannot truncate {}: not enough disk space to save the removed bytes", .0.display())]
     NoRoom(PathBuf),
 }
 

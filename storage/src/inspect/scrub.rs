@@ -141,7 +141,7 @@ impl Scrub {
         for dir in manager.log_dirs() {
             for (partition, bases) in dir.sealed().take_due() {
                 if let Some(log) = manager.get(&partition) {
-                    attempt(format_args!("the sums of {partition}"), || sum_sealed(&log, &bases));
+                    attempt(format_args!("checksumming {partition}"), || sum_sealed(&log, &bases));
                 }
             }
         }
@@ -153,7 +153,7 @@ impl Scrub {
         let Some(manager) = self.manager() else { return };
         let logs: VecDeque<TopicPartition> =
             manager.logs().iter().map(|log| log.topic_partition().clone()).collect();
-        tracing::debug!(logs = logs.len(), "Scrub of sealed files begins");
+        tracing::debug!(logs = logs.len(), "Starting scrub of sealed files");
         manager.forget_removed_damage();
         drop(manager);
         for partition in logs {
@@ -164,19 +164,19 @@ impl Scrub {
                 if self.stop.is_set() || log.dir().is_offline() {
                     break;
                 }
-                let what = format_args!("the scrub of {segment}");
+                let what = format_args!("scrubbing {segment}");
                 attempt(what, || self.scrub(&log, &segment, next_base));
                 self.sum_what_is_due();
             }
         }
-        tracing::debug!("Scrub of sealed files ends");
+        tracing::debug!("Finished scrub of sealed files");
     }
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: i64) {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
         let slow = PacedFs::new(log.shared_fs(), move |bytes| {
             if stop.wait(config.pause_after(bytes)) {
-                return Err(io::Error::other("the scrub is stopped"));
+                return Err(io::Error::other("the scrubber was stopped"));
             }
             Ok(())
         });
@@ -197,7 +197,7 @@ fn say(log: &Log, damage: &Damage) {
             file = %damage.file.display(),
             position = damage.position,
             remedy = %damage.remedy,
-            "Damaged file of a sealed segment: {}",
+            "Corrupt file in a sealed segment: {}",
             damage.what
         );
     }
@@ -226,7 +226,7 @@ fn scrub_segment(
         let file = path(dir, base, suffix);
         let what = match sum_file(fs, &file) {
             Ok(sum) if sum == wanted => continue,
-            Ok(_) => "its bytes are not those that were sealed".to_owned(),
+            Ok(_) => "its contents have changed since it was sealed".to_owned(),
             Err(error) => format!("it cannot be read: {error}"),
         };
         damaged.push((file, what));
@@ -280,13 +280,13 @@ fn add_sums(log: &Arc<Log>, summed: &[Summed]) {
         match files {
             Ok(files) => files.iter().for_each(|(name, sum)| sums.set(name.clone(), *sum)),
             Err(error) => {
-                tracing::warn!(%segment, %error, "Cannot sum up the files of a sealed segment");
+                tracing::warn!(%segment, %error, "Failed to checksum the files of a sealed segment");
             }
         }
     }
     if let Err(error) = sums.write(&*fs, dir) {
         // They are advisory: a pass makes up for it.
-        tracing::warn!(dir = %dir.display(), %error, "Cannot write the sums of sealed files");
+        tracing::warn!(dir = %dir.display(), %error, "Failed to write the checksums of sealed files");
     }
 }
 

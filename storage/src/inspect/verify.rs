@@ -107,8 +107,7 @@ pub fn verify(
     let entries = list_logs(&**fs, dir)?;
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     if name == METADATA_FOLDER {
-        let what = "it holds Barnabas's own metadata, no log: it is verified with the log directory \
-                    in which it lies";
+        let what = "this is Barnabas's metadata directory, not a log: verify the log directory that contains it";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
     }
     let is_partition = TopicPartition::from_dir_name(&name).is_some()
@@ -139,8 +138,8 @@ fn pending(fs: &Arc<dyn Fs>, log_dir: &Path, options: Options, report: &mut Repo
         Ok(pending) => {
             if !pending.lacking.is_empty() {
                 report.note(format!(
-                    "{}: {} segments lack what it holds of them; they were looked at as the next \
-                     start will find them, when it has written that back",
+                    "{}: {} segments lack data that is in the journal; they were verified as they \
+                     will be after the next startup replays it",
                     log_dir.join(JOURNAL_FILE).display(),
                     pending.lacking.len()
                 ));

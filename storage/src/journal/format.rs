@@ -216,9 +216,9 @@ pub(super) fn entries<'a>(
     let mut reader = Reader(frame.get(FRAME_HEAD_BYTES..).unwrap_or_default());
     let mut entries = Vec::new();
     for _ in 0..head.entries {
-        entries.push(reader.entry().ok_or("an entry makes no sense")?);
+        entries.push(reader.entry().ok_or("malformed entry")?);
     }
-    if reader.0.is_empty() { Ok(entries) } else { Err("there are bytes behind the last entry") }
+    if reader.0.is_empty() { Ok(entries) } else { Err("trailing bytes after the last entry") }
 }
 
 /// An entry with its bytes.

@@ -145,7 +145,7 @@ impl Ledger {
         for note in &draft.notes {
             self.mention(note.key, draft.sequence);
         }
-        assert!(draft.tail >= self.recorded_tail, "the tail does not go back");
+        assert!(draft.tail >= self.recorded_tail, "the tail must not move backwards");
         self.recorded_tail = draft.tail;
         self.ring.release(draft.tail);
     }
@@ -230,7 +230,7 @@ impl Ledger {
 
     /// No frame counts any more; nobody is in debt. What is known goes into the next frames.
     pub(super) fn restart(&mut self) {
-        assert!(self.needs.is_empty(), "what is needed is not thrown away");
+        assert!(self.needs.is_empty(), "no partition may be dirty when the journal is reset");
         self.ring.clear();
         self.recorded_tail = self.next_sequence;
         self.mentions.clear();

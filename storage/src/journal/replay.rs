@@ -282,7 +282,7 @@ impl<'a> Replay<'a> {
             if self.belongs_to(&dir, note.key)? {
                 dirs.insert(note.key, dir);
             } else {
-                tracing::debug!(%partition, "The journal speaks of a partition that is not there any more");
+                tracing::debug!(%partition, "Skipping journal entries of a deleted partition");
             }
         }
         ends.retain(|(_, note)| dirs.contains_key(&note.key));

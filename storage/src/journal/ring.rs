@@ -150,9 +150,9 @@ mod tests {
                     }
                     ring.push(sequence, place, bytes);
                     live.push_back((sequence, start, end));
-                    prop_assert!(ring.place(2, 0).is_some(), "the spare room is there");
+                    prop_assert!(ring.place(2, 0).is_some(), "the spare space is free");
                 } else {
-                    prop_assert!(!live.is_empty(), "an empty ring has room");
+                    prop_assert!(!live.is_empty(), "an empty ring has space");
                 }
                 for _ in 0..released {
                     live.pop_front();

@@ -146,7 +146,7 @@ fn without_being_told_a_replay_would_spoil_a_file_that_was_rewritten() {
     machine.settle(&mut a);
     machine.rewrite(&mut a, 50);
     machine.start();
-    assert_ne!(machine.read(&a), a.bytes, "the test above shows something");
+    assert_ne!(machine.read(&a), a.bytes, "otherwise the previous test proves nothing");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn after_a_clean_stop_nothing_in_the_journal_counts() {
         if !kafkas_marker {
             machine.settle(&mut a);
             machine.journal().close().unwrap();
-            assert!(machine.commit(&mut [&mut a]).is_err(), "nothing is written to a closed one");
+            assert!(machine.commit(&mut [&mut a]).is_err(), "a closed journal rejects commits");
         }
         machine.rewrite(&mut a, 50);
         let started = machine.start_after(kafkas_marker);
@@ -209,7 +209,7 @@ fn a_frame_that_was_durable_and_is_damaged_is_an_error_and_a_torn_one_is_not() {
     }
     machine.flip(frame(1));
     let text = machine.try_start(false).unwrap_err().to_string();
-    assert!(text.contains("barnabas-journal is damaged at position 8192"), "{text}");
+    assert!(text.contains("barnabas-journal is corrupt at position 8192"), "{text}");
     machine.flip(frame(1));
     machine.flip(24);
     assert!(matches!(machine.try_start(false), Err(JournalError::Damaged { position: 0, .. })));
@@ -346,5 +346,5 @@ fn a_replay_that_is_cut_off_is_done_again() {
         assert_eq!((machine.read(&a), machine.read(&b)), (a.bytes.clone(), b.bytes.clone()));
         assert!(started.durable_ends.values().all(|end| *end == 200), "{op:?} {skip}");
     }
-    assert!(steps >= 8, "only {steps} starts were cut off");
+    assert!(steps >= 8, "only {steps} replays were interrupted");
 }

@@ -287,7 +287,7 @@ impl Frame<'_> {
             Err(Failed::Write(error)) if is_passing(&error) => {
                 tracing::warn!(
                     path = %self.journal.path.display(), %error,
-                    "The journal cannot grow: partition files are synced instead"
+                    "The journal cannot grow; fsyncing segment files instead"
                 );
                 return Err(CommitError::Full);
             }
@@ -412,7 +412,7 @@ impl Drop for Frame<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.file.is_closed = true;
-            self.journal.dir.take_offline("a panic while its journal was written");
+            self.journal.dir.take_offline("panic while writing the journal");
         }
     }
 }

@@ -181,7 +181,9 @@ impl Log {
             self.check_space()?;
         }
         if batch.header().attributes.is_control() != origin.end.is_some() {
-            return Err(AppendError::Marker("a control batch comes as a marker only".to_owned()));
+            return Err(AppendError::Marker(
+                "control batches are accepted only as transaction markers".to_owned(),
+            ));
         }
 
         let mut writer = self.lock_to_append()?;
@@ -302,7 +304,7 @@ impl Log {
         let written = writer.active.append(self.fs(), parts, facts, interval);
         written.map_err(|WriteError { error, cut_back }| {
             if !cut_back {
-                let reason = "a batch that was written in part could not be cut off";
+                let reason = "failed to truncate a partially written batch";
                 self.context.dir.take_offline(reason);
             }
             self.write_error(error)

@@ -76,7 +76,7 @@ impl Log {
         let Some(saved) = &draft.saved else { return Ok(()) };
         if let Err(error) = write(self.fs(), &self.path.join(SAVED_FILE), saved) {
             // A recovery will walk more.
-            tracing::warn!(log = %self.topic_partition, %error, "Cannot save the indexes");
+            tracing::warn!(log = %self.topic_partition, %error, "Failed to save the indexes");
             return Ok(());
         }
         checkpointed.saved = Some((draft.base_offset, draft.size));

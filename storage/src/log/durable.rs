@@ -140,8 +140,8 @@ impl Log {
         active: &Arc<Segment>,
         active_bytes: u64,
     ) -> Answers {
-        assert!(end <= writer.next_offset, "a log is not cut while it is synced");
-        assert!(end >= self.durable_end(), "what is durable stays so");
+        assert!(end <= writer.next_offset, "a log must not be truncated during an fsync");
+        assert!(end >= self.durable_end(), "the durable end offset must not decrease");
         if Arc::ptr_eq(&writer.active, active) {
             writer.durable_bytes = active_bytes;
         }

@@ -62,7 +62,7 @@ impl FlushTimer {
     /// Queues the logs whose time has come by `now_ms` for a sync.
     pub fn fire(&self, now_ms: i64) {
         while let Some(log) = self.pop_due(now_ms) {
-            let next = log.isolated("looked at for flush.ms", || log.flush_if_due(now_ms));
+            let next = log.isolated("checked for flush.ms", || log.flush_if_due(now_ms));
             if let Some(due_ms) = next.flatten() {
                 self.add(due_ms, &log);
             }

@@ -34,14 +34,14 @@ pub struct FollowerAppended {
 /// Why nothing more was appended. Batches before the one that is to blame may have been.
 #[derive(Debug, Error)]
 pub enum FollowerAppendError {
-    #[error("the leader's answer is damaged: {0}")]
+    #[error("the leader's response is corrupt: {0}")]
     Split(#[from] SplitError),
-    #[error("the batch at offset {offset} is damaged: {source}")]
+    #[error("the batch at offset {offset} is corrupt: {source}")]
     Damaged { offset: i64, source: BatchError },
     #[error("cannot read the transaction marker at offset {offset}: {source}")]
     Marker { offset: i64, source: ControlError },
     /// The leader's log does not go on where this one ends.
-    #[error("the batch at offset {offset} comes where {expected} or more is expected")]
+    #[error("found a batch at offset {offset}, expected at least {expected}")]
     OutOfOrder { offset: i64, expected: i64 },
     /// [`Unwritable::NotFollower`] among them.
     #[error(transparent)]

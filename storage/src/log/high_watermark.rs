@@ -66,7 +66,7 @@ pub enum NotDurable {
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
     /// What becomes of the record is decided by another leader.
-    #[error("this broker does not lead the partition any more")]
+    #[error("this broker no longer leads the partition")]
     NotLeader,
 }
 
@@ -109,10 +109,10 @@ impl Answers {
         for done in self.due {
             let answer = self.answer.clone().map(|end| Durable { end });
             // A panic of one who waits is no fault of the log, and keeps no other from its answer.
-            attempt("an answer to who waits", || done(answer));
+            attempt("a commit callback", || done(answer));
         }
         if let Some(hook) = self.on_high_watermark {
-            attempt("a reader that is woken", || hook(log.topic_partition()));
+            attempt("the high watermark callback", || hook(log.topic_partition()));
         }
         if let Some(after_sync) = self.after_sync {
             attempt("the callback of a requested fsync", after_sync);
@@ -279,7 +279,10 @@ impl Log {
     pub(super) fn publish_high_watermark(&self, writer: &mut Writer) {
         writer.advance_high_watermark();
         let high_watermark = writer.high_watermark;
-        assert!(high_watermark <= writer.next_offset, "nothing beyond the end is committed");
+        assert!(
+            high_watermark <= writer.next_offset,
+            "the high watermark exceeds the log end offset"
+        );
         debug_assert!(
             high_watermark >= self.high_watermark() || matches!(writer.role, Role::Follower { .. }),
             "a leader's high watermark must not decrease"

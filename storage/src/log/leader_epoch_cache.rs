@@ -268,7 +268,11 @@ mod tests {
         assert_eq!(cache.encode(), b"0\n2\n0 0\n3 42\n");
         assert_eq!(LeaderEpochCache::decode(&cache.encode()), Ok(cache));
         assert_eq!(LeaderEpochCache::new().encode(), b"0\n0\n");
-        assert_eq!(LeaderEpochCache::decode(b""), Ok(LeaderEpochCache::new()), "as Kafka makes it");
+        assert_eq!(
+            LeaderEpochCache::decode(b""),
+            Ok(LeaderEpochCache::new()),
+            "Kafka creates empty files"
+        );
     }
 
     #[test]

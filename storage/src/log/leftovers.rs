@@ -97,7 +97,7 @@ impl Settling<'_> {
             let next_offset = self.next_offset_of_swap(base)?;
             tracing::info!(
                 dir = %self.dir.display(), swap = name.as_str(), next_offset,
-                "Found log file from interrupted swap operation: it takes the place of what it replaces"
+                "Found log file from interrupted swap operation: completing the swap"
             );
             let bases = names.iter().filter_map(|name| any_base_offset(name));
             replaced.extend(bases.filter(|at| *at == base || (base..next_offset).contains(at)));

@@ -40,7 +40,7 @@ impl Log {
         let path = names::path(&self.path, writer.next_offset, SNAPSHOT_SUFFIX);
         if let Err(error) = write(self.fs(), &path, &snapshot::encode(&writer.producers)) {
             let path = path.display();
-            tracing::warn!(%path, %error, "Cannot write a producer snapshot");
+            tracing::warn!(%path, %error, "Failed to write a producer snapshot");
         }
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn load(
                 break;
             }
             Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "Removing a damaged producer snapshot");
+                tracing::warn!(path = %path.display(), reason, "Deleting a corrupt producer snapshot");
                 remove(fs, &path);
             }
         }
@@ -165,7 +165,7 @@ fn read(
 
 pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     if let Err(error) = fs.remove_file(path) {
-        tracing::warn!(path = %path.display(), %error, "Cannot remove a producer snapshot");
+        tracing::warn!(path = %path.display(), %error, "Failed to delete a producer snapshot");
     }
 }
 
@@ -210,7 +210,7 @@ fn replay_batch(
         return Ok(());
     }
     if header.size() > CONTROL_BATCH_BYTES_MAX {
-        return Err(segment.corrupt(at.position, "a control batch of an impossible size"));
+        return Err(segment.corrupt(at.position, "the control batch is too large"));
     }
     if header.records_count == 0 {
         // Compaction has taken the marker out, after everything that belonged to it.

@@ -154,7 +154,7 @@ impl Log {
             if len == 0 {
                 break;
             }
-            assert!(found.position + len <= limit, "nothing beyond the bound is read");
+            assert!(found.position + len <= limit, "the read exceeds its upper bound");
             let file = segment.file(self.fs())?;
             slices.regions.push(FileRegion { file, position: found.position, len: len as usize });
             read_end = Some(ReadEnd {

@@ -89,27 +89,28 @@ pub enum OpenLogError {
     Io { path: PathBuf, source: io::Error },
     /// Only after a clean stop.
     #[error(
-        "log-start-offset-checkpoint says that {} begins at offset {log_start_offset}, but it ends at offset {end}: correct the line, or remove it to have all of the log",
+        "according to log-start-offset-checkpoint, {} starts at offset {log_start_offset}, but it \
+         ends at offset {end}: correct the line, or remove it to keep the whole log",
         path.display()
     )]
     StartBeyondEnd { path: PathBuf, log_start_offset: i64, end: i64 },
     /// Damage in what was durable once.
     #[error(
-        "{damage}; everything before offset {durable_end} was durable once, so nothing is cut off: \
-         `barnabas storage repair {} --dry-run` lists what can be saved",
+        "{damage}; all records before offset {durable_end} were durable, so the log was not \
+         truncated: `barnabas storage repair {} --dry-run` lists the data that can be saved",
         log_dir.display()
     )]
     DurableDataDamaged { damage: SegmentError, durable_end: i64, log_dir: PathBuf },
     /// All of what was durable once is missing.
     #[error(
-        "{} holds no segments; everything before offset {durable_end} was durable once: bring its \
-         files back, or let `barnabas storage repair {}` begin it anew at that offset",
+        "{} holds no segments, but all records before offset {durable_end} were durable: restore \
+         its files, or run `barnabas storage repair {}` to restart the log at that offset",
         path.display(),
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: i64, log_dir: PathBuf },
     /// It looks as if a compaction had been interrupted, but none makes such a name.
-    #[error("{} is no file of a compaction: it has to be moved away", path.display())]
+    #[error("{} is not a valid compaction swap file: move it out of the directory", path.display())]
     UnfinishedCompaction { path: PathBuf },
 }
 
@@ -207,7 +208,7 @@ impl Log {
             tracing::warn!(
                 log = %self.topic_partition, log_start_offset,
                 log_end_offset = self.log_end_offset(),
-                "Log ends before its start offset: it begins anew there"
+                "Log ends before its start offset; restarting it there"
             );
             return self.truncate_fully_and_start_at(log_start_offset, -1).map_err(|error| {
                 let source = io::Error::other(error);
@@ -254,14 +255,14 @@ impl Opening<'_> {
         };
         match decoded {
             Ok(epochs) if self.covers_start(&epochs) => self.epochs = epochs,
-            Ok(_) => self.lose_epochs(&path, "they do not say with which epoch the log begins"),
+            Ok(_) => self.lose_epochs(&path, "no epoch covers the log start offset"),
             Err(error) => self.lose_epochs(&path, &error),
         }
         Ok(())
     }
 
     fn lose_epochs(&mut self, path: &Path, why: &str) {
-        tracing::warn!(path = %path.display(), why, "Leader epochs are damaged");
+        tracing::warn!(path = %path.display(), why, "Leader epoch checkpoint is corrupt");
         (self.epochs_lost, self.epochs_changed) = (true, true);
     }
 

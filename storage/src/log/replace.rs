@@ -62,7 +62,8 @@ impl Log {
         // Their sums go before the files do, and come again for the new one.
         let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
         let sums = self.context.dir.sealed().forget(self.fs(), &self.path, is_old);
-        let _sums = sums.map_err(|source| self.replace_error(source, "forget the sums of"))?;
+        let _sums =
+            sums.map_err(|source| self.replace_error(source, "invalidate the checksums of"))?;
         let ready = self.prepare_to_replace(old, cleaned);
         if !matches!(ready, Ok(Replaced::Done)) {
             let removed = cleaned.remove(self.fs(), &[CLEANED_SUFFIX, SWAP_SUFFIX]);
@@ -150,7 +151,7 @@ impl Log {
             // Retention goes by it where records have no time: not worth a failure.
             let path = cleaned.path(LOG_SUFFIX, "");
             if let Err(error) = self.fs().set_modified(&path, modified.modified_ms) {
-                tracing::warn!(path = %path.display(), %error, "Cannot set the time of a segment");
+                tracing::warn!(path = %path.display(), %error, "Failed to set the modification time of a segment");
             }
         }
         let new =

@@ -54,7 +54,7 @@ pub enum RetentionError {
 #[derive(Debug, Error)]
 pub enum DeleteRecordsError {
     /// Kafka's OFFSET_OUT_OF_RANGE (1).
-    #[error("offset {offset} is beyond the last one that can be deleted up to, {limit}")]
+    #[error("cannot delete records up to offset {offset}: the high watermark is {limit}")]
     OffsetOutOfRange { offset: i64, limit: i64 },
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -80,7 +80,7 @@ impl Log {
         if offset <= self.log_start_offset() {
             return;
         }
-        assert!(offset <= writer.next_offset, "a log does not begin behind its end");
+        assert!(offset <= writer.next_offset, "the log start offset exceeds the log end offset");
         self.log_start_offset.store(offset, Ordering::Release);
         if writer.epochs.truncate_from_start(offset) {
             writer.epochs_unwritten = true;
@@ -166,7 +166,7 @@ impl Log {
         let (fs, dir, offset) = (self.fs(), &self.path, first.base_offset());
         let warn = |why: &dyn std::fmt::Display| {
             let log = &self.topic_partition;
-            tracing::warn!(%log, %why, "Cannot keep what is known of producers in deleted segments");
+            tracing::warn!(%log, %why, "Failed to persist the producer state of deleted segments");
         };
         let content = match producers::missing_snapshot(fs, dir, old, offset) {
             Err(damage @ SegmentError::Corrupt { .. }) => {
@@ -240,7 +240,7 @@ impl Log {
         if newest_ms > now_ms {
             tracing::warn!(
                 log = %self.topic_partition, %segment, newest_ms,
-                "Segment has records of the future: it is not deleted before they are old"
+                "Segment has timestamps in the future, which delay its deletion"
             );
         }
         Ok(now_ms.saturating_sub(newest_ms) > config.retention_ms)
@@ -288,7 +288,7 @@ impl Log {
             if let Err(error) = self.fs().remove_file(&path)
                 && error.kind() != io::ErrorKind::NotFound
             {
-                tracing::warn!(path = %path.display(), %error, "Cannot remove a deleted file");
+                tracing::warn!(path = %path.display(), %error, "Failed to remove a deleted file");
             }
         }
     }

@@ -104,7 +104,7 @@ impl Log {
             // Nothing was ever written at its base offset, and nothing will be.
             segments.pop();
             if let Err(error) = self.remove_files(&old) {
-                tracing::warn!(segment = %old, %error, "Cannot remove an empty segment");
+                tracing::warn!(segment = %old, %error, "Failed to remove an empty segment");
             }
         } else {
             writer.rolled.unsynced.push(old);

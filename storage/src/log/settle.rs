@@ -115,7 +115,7 @@ impl Log {
         }
         self.check_writable()?;
         let log = self.topic_partition.clone();
-        let reason = "the journal has no room".to_owned();
+        let reason = "the journal is full".to_owned();
         Err(Unwritable::LogFailed { log, reason })
     }
 }

@@ -194,7 +194,7 @@ impl SyncQueue {
         let Some(journal) = self.journal() else { return };
         for log in self.debtors(journal) {
             // A log that is deleted owes nothing any more.
-            let _ = log.isolated("settled", || log.settle());
+            let _ = log.isolated("flushed", || log.settle());
         }
         self.write_to_journal(Journal::make_room);
     }
@@ -296,7 +296,7 @@ impl SyncQueue {
             }
             Work::Settle(log) => {
                 // What goes wrong has been said, and has taken the directory offline.
-                let _ = log.isolated("settled", || log.settle());
+                let _ = log.isolated("flushed", || log.settle());
                 let mut queue = self.shared.queue.lock();
                 queue.unsettled -= 1;
                 let is_last = queue.unsettled == 0;

@@ -100,7 +100,7 @@ pub enum Unwritable {
     #[error("log {log} has failed: {reason}")]
     LogFailed { log: TopicPartition, reason: String },
     /// It is no follower of this epoch: what its leader has said holds no longer.
-    #[error("{log} does not follow in epoch {epoch}")]
+    #[error("{log} is not a follower in leader epoch {epoch}")]
     NotFollower { log: TopicPartition, epoch: i32 },
     /// The log was closed or deleted.
     #[error("log {0} is closed")]
@@ -131,7 +131,7 @@ impl Drop for WriterGuard<'_> {
         let producers = self.writer.producers.len();
         self.writer.counted_producers.set(producers);
         if std::thread::panicking() {
-            self.log.fail("a panic while it was written to");
+            self.log.fail("a thread panicked while writing to it");
         }
     }
 }

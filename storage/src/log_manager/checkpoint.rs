@@ -69,7 +69,7 @@ impl LogManager {
         });
         for_each(logs, CHECKPOINT_THREADS, |(_, log)| {
             if let Err(error) = log.checkpoint() {
-                tracing::debug!(log = %log.topic_partition(), %error, "No checkpoint of a log");
+                tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
             }
         });
         self.write_recovery_points(place, dir);

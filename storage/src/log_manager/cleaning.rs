@@ -98,7 +98,7 @@ impl LogManager {
         let limits = config.limits();
         if count > 0 && OffsetMap::is_useless(limits.map_bytes, limits.load_factor) {
             tracing::error!(
-                "Nothing is compacted: a cleaner may remember less than two keys. Raise \
+                "Compaction is disabled because the offset map holds fewer than two keys. Raise \
                  log.cleaner.io.buffer.load.factor={} or log.cleaner.dedupe.buffer.size={}",
                 config.io_buffer_load_factor,
                 config.dedupe_buffer_size
@@ -280,7 +280,7 @@ impl LogManager {
         let partition = log.topic_partition();
         match error {
             CleanError::Aborted | CleanError::Offline => {
-                tracing::debug!(%partition, %error, "Cleaning has ended early");
+                tracing::debug!(%partition, %error, "Log cleaning was aborted");
             }
             CleanError::NoSpace { .. } => self.postpone(log, error, now_ms),
             CleanError::Io(source) if is_out_of_space(source) => self.postpone(log, error, now_ms),
@@ -294,7 +294,7 @@ impl LogManager {
 
     fn postpone(&self, log: &Log, error: &CleanError, now_ms: i64) {
         let partition = log.topic_partition();
-        tracing::warn!(%partition, %error, "Log is cleaned later");
+        tracing::warn!(%partition, %error, "Postponed log cleaning");
         let until_ms = now_ms.saturating_add(NO_SPACE_WAIT_MS);
         self.cleaners.state.lock().postponed_until_ms.insert(partition.clone(), until_ms);
     }
@@ -340,7 +340,7 @@ impl State {
         tracing::error!(
             %partition, reason,
             "Unexpected error while cleaning log. Marking its partition as uncleanable: it is not \
-             compacted until the next start"
+             compacted until the broker restarts"
         );
         let dir = log.dir().path().to_owned();
         self.uncleanable.insert(partition.clone(), (Arc::downgrade(log), dir));

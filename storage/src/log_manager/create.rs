@@ -33,7 +33,7 @@ pub enum CreateLogError {
     #[error("The log of {partition} in {} could not be opened: {reason}", path.display())]
     Failed { partition: TopicPartition, path: PathBuf, reason: String },
     /// The folder holds the log of another topic of the same name: set it aside first.
-    #[error("The folder of {partition} belongs to the topic id {found}, not {expected}")]
+    #[error("The directory of {partition} belongs to the topic id {found}, not {expected}")]
     InconsistentTopicId { partition: TopicPartition, found: Uuid, expected: Uuid },
     /// The old log of this name could not be taken out of the checkpoints.
     #[error("The checkpoints in {} cannot be written", dir.display())]

@@ -97,7 +97,7 @@ impl LogManager {
         }
         drop(logs);
         if let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) {
-            tracing::info!(%partition, path = %path.display(), "Log is deleted, its files will be removed");
+            tracing::info!(%partition, path = %path.display(), "Scheduled the files of a deleted log for removal");
             let delay = Delay::new(now_ms, delay_ms);
             dir.removals.lock().push(PendingRemoval { path, delay });
             if is_unsynced {
@@ -137,7 +137,7 @@ impl LogManager {
         };
         let path = dir.rename(&taken.path, |id| stray_name(partition, id))?;
         if let Some(path) = &path {
-            tracing::warn!(%partition, path = %path.display(), "Log of an unknown topic is set aside");
+            tracing::warn!(%partition, path = %path.display(), "Renamed the log of an unknown topic as a stray");
         }
         Ok(path)
     }
@@ -233,7 +233,7 @@ impl ManagedDir {
         if has_records {
             tracing::warn!(
                 %partition, path = %kept.display(),
-                "Log without a topic id is set aside: the power went before it was ever synced"
+                "Renamed a log without a topic id as a stray: a power failure occurred before its first fsync"
             );
         } else {
             self.removals.lock().push(PendingRemoval { path: kept, delay: Delay::new(now_ms, 0) });
@@ -284,7 +284,9 @@ impl ManagedDir {
 
     fn remove(&self, path: &Path) {
         match self.fs().remove_dir_all(path) {
-            Ok(()) => tracing::debug!(path = %path.display(), "Removed"),
+            Ok(()) => {
+                tracing::debug!(path = %path.display(), "Removed the directory of a deleted log")
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // Space is lost and nothing else; the next start tries again.
             Err(error) => {

@@ -106,7 +106,7 @@ impl ManagedDir {
 
     fn watch_space(&self) {
         if let Err(error) = reserve::care_for(self.fs(), self.log_dir()) {
-            tracing::debug!(%error, "no reserve for a full disk");
+            tracing::debug!(%error, "Failed to maintain the disk space reserve");
         }
         let Ok(space) = self.fs().space(self.log_dir().path()) else {
             return;
@@ -117,7 +117,7 @@ impl ManagedDir {
                 dir = %self.log_dir().path().display(),
                 usable_bytes = space.usable,
                 total_bytes = space.total,
-                "Log directory is low on space: appends will be refused when it is full"
+                "Log directory is low on space: appends will be rejected when it is full"
             );
         }
         self.low_space.store(low, Ordering::Relaxed);

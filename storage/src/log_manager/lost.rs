@@ -88,9 +88,9 @@ impl LogManager {
         let Claim { checkpoint, end } = claim;
         let log_dir = self.dirs.get(dir).map(|dir| dir.log_dir().path().display().to_string());
         let reason = format!(
-            "the folder is missing, and {checkpoint} says that everything before offset {end} was \
-             durable once: bring it back, or let `barnabas storage repair {}` forget it, and the log \
-             begins anew at offset 0",
+            "the directory is missing, but {checkpoint} shows that the records before offset \
+             {end} were durable: restore the directory, or run `barnabas storage repair {}` to \
+             restart the log at offset 0",
             log_dir.unwrap_or_default()
         );
         logs.lost.remove(partition);

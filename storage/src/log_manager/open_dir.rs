@@ -78,7 +78,7 @@ impl ManagedDir {
                 }
                 Folder::LeftAlone | Folder::NotOurs => {}
                 Folder::Unknown => {
-                    tracing::warn!(path = %folder.display(), "Folder is not a partition's, it is left alone");
+                    tracing::warn!(path = %folder.display(), "Ignoring a directory that is not a partition directory");
                     report.unknown_folders.push(folder);
                 }
             }
@@ -97,7 +97,7 @@ impl ManagedDir {
                 .inspect_err(|error| fail(error, "cannot remove the clean shutdown marker of"))
                 .ok()?;
         } else {
-            tracing::info!(dir = %path.display(), "Recovering: the last stop was not a clean one");
+            tracing::info!(dir = %path.display(), "Recovering logs after an unclean shutdown");
             report.recovered_dirs.push(path.to_owned());
         }
         Some(DirWork {
@@ -127,7 +127,7 @@ impl ManagedDir {
                 return None;
             }
             Err(error) => {
-                tracing::warn!(dir = %path.display(), file = name, %error, "Damaged checkpoint is passed over");
+                tracing::warn!(dir = %path.display(), file = name, %error, "Ignoring a corrupt checkpoint file");
                 HashMap::new()
             }
         };
@@ -150,10 +150,10 @@ pub(super) fn open_logs(
             scope.spawn(move || {
                 let run = |()| dir.run(&config.default_log_config, now_ms, progress, opened);
                 if for_each(vec![(); workers], workers, run).len() < workers {
-                    dir.fail("a panic while its logs were opened");
+                    dir.fail("a thread panicked while opening its logs");
                 }
                 if dir.sync_later && dir.dir.is_online() && !dir.dir.sync_together() {
-                    dir.fail("what was recovered could not be synced");
+                    dir.fail("the recovered logs could not be fsynced");
                 }
             });
         }
@@ -184,7 +184,7 @@ impl DirWork<'_> {
             };
             let opening = isolated(|| self.open_one(&partition, &path, config, now_ms));
             let result = opening.unwrap_or_else(|reason| {
-                let reason = format!("a panic while it was opened: {reason}");
+                let reason = format!("a thread panicked while opening it: {reason}");
                 Err(FailedLog { path: path.clone(), reason, topic_id: None })
             });
             let result = result.transpose();
@@ -249,7 +249,8 @@ impl DirWork<'_> {
                     // What will be appended there was never cleaned.
                     Some(clean_point) => tracing::warn!(
                         %partition, clean_point, log_end_offset = log.log_end_offset(),
-                        "Log ends before what was cleaned: it is cleaned from its start again"
+                        "The log ends before its first dirty offset, so compaction restarts from \
+                         the log start offset"
                     ),
                     None => {}
                 }
@@ -291,7 +292,7 @@ impl DirWork<'_> {
                 Err(format!("cannot read the partition.metadata in {}: {error}", path.display()))
             }
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "Damaged partition.metadata is passed over");
+                tracing::warn!(path = %path.display(), %error, "Ignoring a corrupt partition.metadata");
                 Ok(Owner::Illegible)
             }
         }

@@ -22,7 +22,7 @@ pub(super) fn for_each<T: Send, R: Send>(
         loop {
             // Taken out in a statement of its own: the lock is free during the work.
             let Some(item) = queue.lock().pop_front() else { return results };
-            results.extend(attempt("the work on one of many logs", || work(item)));
+            results.extend(attempt("a parallel log operation", || work(item)));
         }
     };
     if threads == 1 {

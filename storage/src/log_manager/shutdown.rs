@@ -54,7 +54,7 @@ impl LogManager {
             if !clean {
                 tracing::warn!(
                     dir = %dir.log_dir().path().display(),
-                    "Log directory was not stopped cleanly: the next start will recover it"
+                    "Log directory was not shut down cleanly and will be recovered at the next startup"
                 );
             }
             all_clean &= clean;

@@ -107,25 +107,25 @@ impl LogManager {
             )
         };
         for log in self.wanted_logs() {
-            let what = format_args!("the regular work for {}", log.topic_partition());
+            let what = format_args!("periodic maintenance of {}", log.topic_partition());
             attempt(what, || self.care_for(&log, now_ms, producers, retention));
         }
-        attempt("making room for open files", || {
+        attempt("eviction of open files", || {
             self.open_files.make_room_ahead(&|dir, files| self.sync_together(dir, files));
         });
         attempt("the removal of deleted logs", || self.remove_due(now_ms));
-        attempt("the care for the journals", || self.care_for_journals(recovery_points));
+        attempt("journal maintenance", || self.care_for_journals(recovery_points));
         if recovery_points {
-            attempt("the recovery points", || self.checkpoint_recovery_points());
+            attempt("the recovery point checkpoint", || self.checkpoint_recovery_points());
         }
         if log_starts {
-            attempt("the log start offsets", || self.checkpoint_log_start_offsets());
+            attempt("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
         }
         if high_watermarks {
-            attempt("the high watermarks", || self.checkpoint_high_watermarks());
+            attempt("the high watermark checkpoint", || self.checkpoint_high_watermarks());
         }
         if space || self.dirs.iter().any(|dir| dir.log_dir().is_full()) {
-            attempt("the watch over free space", || self.watch_space());
+            attempt("the disk space check", || self.watch_space());
         }
         self.report()
     }
@@ -140,7 +140,7 @@ impl LogManager {
             && !log.dir().is_offline()
             && let Err(error) = log.delete_old_segments(now_ms)
         {
-            tracing::warn!(log = %log.topic_partition(), %error, "Retention has failed");
+            tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
         }
     }
 
@@ -275,7 +275,7 @@ fn work_until_stopped(manager: &Weak<LogManager>, stop: &Stop, work: &dyn Fn(&Lo
         let Some(manager) = manager.upgrade() else {
             return;
         };
-        attempt("the log manager's regular work", || work(&manager));
+        attempt("the log manager's periodic work", || work(&manager));
     }
 }
 

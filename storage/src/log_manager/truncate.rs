@@ -45,7 +45,7 @@ impl LogManager {
             let Some(journal) = dir.context.sync_queue.journal() else { continue };
             let keys: Vec<_> = here.iter().filter_map(|cut| cut.log.journal_key()).collect();
             if let Err(error) = journal.forget_many(&keys) {
-                tracing::debug!(%error, "The journal does not forget many logs at once");
+                tracing::debug!(%error, "Failed to invalidate the journal entries of several logs at once");
             }
         }
         for_each(truncations, TRUNCATE_THREADS, |Truncation { log, offset, leader_epoch }| {

@@ -56,7 +56,7 @@ fn run(world: &mut World, chapters: Vec<Chapter>) {
 fn what_happens_beside_a_cleaning_is_as_right_as_before_and_after_it() {
     let cases = Cases { short: 400, long: 4_000 };
     let histories = || (chapters(), files());
-    prove("histories beside cleanings", cases, histories, |(chapters, files)| {
+    prove("operations during compaction", cases, histories, |(chapters, files)| {
         let mut world = world(&|fs| fs, Power::default(), files);
         run(&mut world, chapters);
         world.must_go_on();
@@ -69,16 +69,21 @@ fn the_power_goes_while_things_happen_beside_a_cleaning() {
     let cases = Cases { short: 400, long: 4_000 };
     let cut = || (0..300_u64, any::<bool>(), power_cut(), any::<u64>());
     let outages = || (chapters(), files(), cut());
-    prove("power cuts beside cleanings", cases, outages, |(chapters, files, cut)| {
-        let (at, is_done, kind, seed) = cut;
-        let power = Power::until_cleaning(Cut { at, paths: &[], is_done });
-        let mut world = world(&|fs| fs, power, files);
-        run(&mut world, chapters);
-        world.cut_power(kind, seed);
-        world.check();
-        world.must_go_on();
-        world.must_compact();
-    });
+    prove(
+        "power failures during concurrent compaction",
+        cases,
+        outages,
+        |(chapters, files, cut)| {
+            let (at, is_done, kind, seed) = cut;
+            let power = Power::until_cleaning(Cut { at, paths: &[], is_done });
+            let mut world = world(&|fs| fs, power, files);
+            run(&mut world, chapters);
+            world.cut_power(kind, seed);
+            world.check();
+            world.must_go_on();
+            world.must_compact();
+        },
+    );
 }
 
 /// What a reader asks for.
@@ -164,7 +169,7 @@ fn read_beside_cleanings(layer: Layer<'_>, reading: Reading) {
 #[test]
 fn a_reader_gets_what_was_there_before_a_cleaning_or_after_it() {
     let cases = Cases { short: 800, long: 8_000 };
-    prove("readers beside cleanings", cases, reading, |reading| {
+    prove("reads during compaction", cases, reading, |reading| {
         read_beside_cleanings(&|fs| fs, reading);
     });
 }
@@ -176,7 +181,7 @@ fn replaced_segments_that_are_not_kept_open_are_caught() {
     let proven = try_to_prove("readers by name", cases, reading, move |reading| {
         read_beside_cleanings(&|inner| std::sync::Arc::new(LyingFs { inner, lie }), reading);
     });
-    assert!(proven.is_err(), "nobody notices");
+    assert!(proven.is_err(), "the injected bug was not detected");
 }
 
 #[test]

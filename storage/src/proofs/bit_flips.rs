@@ -210,7 +210,7 @@ fn outcome(image: &Image, path: &Path, place: u64) -> Outcome {
     if worst == Outcome::SeenByVerify && !is_seen {
         let bytes = read_file(&image.mem, path, u64::MAX).unwrap();
         let is_known = image.tails.contains(&path.to_owned()) && is_offset_of_last(&bytes, place);
-        assert!(is_known, "nobody notices");
+        assert!(is_known, "the flipped bit was not detected");
         return Outcome::OffsetOfLast;
     }
     worst

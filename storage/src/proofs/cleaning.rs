@@ -44,11 +44,11 @@ impl World {
             let partition = &mut self.partitions[at];
             let log = &partition.log;
             if log.failure().is_some() {
-                assert!(may_fail, "the cleaning of {} has failed", partition.name);
+                assert!(may_fail, "compaction of {} failed", partition.name);
             } else if may_fail {
                 partition.truth.take_over_what_can_be_read(log);
             } else {
-                assert_eq!(dirty_bytes(log, now_ms), Some(0), "it is not clean");
+                assert_eq!(dirty_bytes(log, now_ms), Some(0), "the log still has dirty bytes");
                 let clean = log.clean_point().filter(|_| log.clean_point() != clean_before);
                 // The start of a log counts as clean too, whatever it hides of a batch.
                 let clean = clean.filter(|clean| *clean > log.log_start_offset());

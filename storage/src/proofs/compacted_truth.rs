@@ -158,7 +158,7 @@ impl Past {
 
     /// The log was cut off at `end`.
     pub(super) fn cut(&mut self, end: i64) {
-        assert!(end >= self.bound, "what was cleaned is lost from {end} on");
+        assert!(end >= self.bound, "compacted data was lost from offset {end}");
     }
 
     /// The log begins anew behind all of this.
@@ -195,14 +195,17 @@ impl Past {
     fn is_remnant(&self, shown: &Shown, delete_retention_ms: i64) -> Result<(), String> {
         let header = &shown.header;
         let at = header.base_offset;
-        let given = self.written.get(&at).ok_or_else(|| format!("no batch began at {at}"))?;
+        let given = self.written.get(&at).ok_or_else(|| format!("no batch was written at {at}"))?;
         if !is_same_but_for_records(header, &given.shown.header) {
             return Err(format!("{header:?} is not {:?}", given.shown.header));
         }
         let mut rest = given.shown.records.iter();
         // All in this order, with others between them.
         if !shown.records.iter().all(|record| rest.any(|written| written == record)) {
-            return Err(format!("{:?} are not of {:?}", shown.records, given.shown.records));
+            return Err(format!(
+                "{:?} is not a subsequence of {:?}",
+                shown.records, given.shown.records
+            ));
         }
         let latest = shown.records.iter().map(|record| record.timestamp).max();
         // One without records has the time of those that went last.
@@ -210,11 +213,11 @@ impl Past {
         if latest.is_some_and(|latest| latest != header.max_timestamp)
             || !times.any(|time| time == header.max_timestamp)
         {
-            return Err(format!("the batch at {at} has another latest time"));
+            return Err(format!("the batch at {at} has the wrong max timestamp"));
         }
         let is_early = header.attributes.has_delete_horizon()
             && header.base_timestamp < given.at_ms + delete_retention_ms;
-        if is_early { Err(format!("tombstones at {at} are to go too early")) } else { Ok(()) }
+        if is_early { Err(format!("the delete horizon at {at} is too early")) } else { Ok(()) }
     }
 
     fn may_be_gone(&self, shown: &[Shown], start: i64) -> Result<(), String> {
@@ -259,7 +262,9 @@ impl Past {
         }
         for (key, offset) in last {
             if newest.get(key) != Some(&offset) {
-                return Err(format!("{key:?} has its value of {offset}, a newer one is gone"));
+                return Err(format!(
+                    "{key:?} resolves to offset {offset} because a newer value was removed"
+                ));
             }
         }
         Ok(())

@@ -158,7 +158,7 @@ pub(super) fn survive_cleaning(layer: Layer<'_>, outage: &Outage) {
 #[test]
 fn the_power_goes_at_a_change_of_a_cleaning() {
     let cases = Cases { short: 300, long: 20_000 };
-    prove("power cuts of cleanings", cases, outage_of_cleaning, |outage| {
+    prove("power failures during compaction", cases, outage_of_cleaning, |outage| {
         survive_cleaning(&|fs| fs, &outage);
     });
 }
@@ -216,7 +216,7 @@ fn fail_at(name: &str, rules: &(dyn Fn(usize) -> Vec<Rule> + Sync)) {
 #[test]
 fn an_operation_of_a_cleaning_fails() {
     for op in [Op::Open, Op::Read, Op::Write, Op::SetLen, Op::SyncData, Op::SyncDir, Op::Rename] {
-        let name = format!("failed {op:?} of cleanings");
+        let name = format!("failed {op:?} during compaction");
         fail_at(&name, &|skip| vec![Rule { skip, ..Rule::next(op, 1, Fault::Io) }]);
     }
 }
@@ -225,7 +225,7 @@ fn an_operation_of_a_cleaning_fails() {
 #[test]
 fn what_a_cleaning_has_begun_cannot_be_thrown_away() {
     for fault in [Fault::Io, Fault::NoSpace] {
-        fail_at(&format!("failed removals after {fault:?} of cleanings"), &|skip| {
+        fail_at(&format!("failed removals after {fault:?} during compaction"), &|skip| {
             let failed_write = Rule { skip, ..Rule::next(Op::Write, 1, fault) };
             vec![failed_write, Rule::next(Op::Remove, 1, Fault::Io)]
         });
@@ -237,7 +237,7 @@ fn what_a_cleaning_has_begun_cannot_be_thrown_away() {
 fn what_a_cleaning_has_replaced_cannot_be_removed() {
     let cases = Cases { short: 100, long: 5_000 };
     let history = || steps(Weights { restart: 0, ..COMPACTING }, 60);
-    prove("failed removals after cleanings", cases, history, |history| {
+    prove("failed removals after compaction", cases, history, |history| {
         let mut world = compacted(&["/a"], &|fs| fs, Power::default());
         let rule = Rule::next(Op::Remove, usize::MAX, Fault::Io);
         world.machine.faulty.add(Rule { path_contains: DELETED_SUFFIX.to_owned(), ..rule });
@@ -291,11 +291,11 @@ fn a_removal_fails_at_the_start_after_a_cleaning() {
 #[test]
 fn the_disk_is_full_while_logs_are_cleaned() {
     let cases = Cases { short: 200, long: 10_000 };
-    prove("full disk of cleanings", cases, failure, |(history, skip)| {
+    prove("full disk during compaction", cases, failure, |(history, skip)| {
         let rule = Rule { skip, ..Rule::next(Op::Write, usize::MAX - 1, Fault::NoSpace) };
         let mut world = fail_while_cleaning(&history, [rule]);
         for partition in &world.partitions {
-            assert_eq!(partition.log.failure(), None, "a full disk passes");
+            assert_eq!(partition.log.failure(), None, "a full disk must not fail the log");
         }
         world.make_what_is_missing();
         // Without a restart.

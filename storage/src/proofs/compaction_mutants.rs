@@ -28,8 +28,8 @@ fn must_be_caught(lie: Lie) {
         survive_cleaning(&|inner| std::sync::Arc::new(LyingFs { inner, lie }), &outage);
     };
     let proven =
-        try_to_prove(&format!("{lie:?} of cleanings"), CASES, outage_of_cleaning, property);
-    assert!(proven.is_err(), "{lie:?} is not noticed");
+        try_to_prove(&format!("{lie:?} during compaction"), CASES, outage_of_cleaning, property);
+    assert!(proven.is_err(), "{lie:?} was not detected");
 }
 
 #[test]

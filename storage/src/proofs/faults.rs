@@ -33,7 +33,7 @@ fn fill_the_disk(history: &[Step], at: usize, fault: Fault) {
     world.heal();
     world.make_what_is_missing();
     for partition in &world.partitions {
-        assert_eq!(partition.log.failure(), None, "a full disk passes");
+        assert_eq!(partition.log.failure(), None, "a full disk must not fail the log");
     }
     // Without a restart.
     world.must_go_on();

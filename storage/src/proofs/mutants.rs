@@ -179,7 +179,7 @@ fn must_be_caught(lie: Lie) {
     };
     let cases = Cases { short: 20_000, long: 20_000 };
     let proven = try_to_prove(&format!("{lie:?}"), cases, || outage(Weights::EVEN, 300), property);
-    assert!(proven.is_err(), "{lie:?} is not noticed");
+    assert!(proven.is_err(), "{lie:?} was not detected");
 }
 
 #[test]

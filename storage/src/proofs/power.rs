@@ -105,7 +105,7 @@ impl Power {
         if is_done {
             change()?;
         }
-        Err(io::Error::other("the power has gone"))
+        Err(io::Error::other("the power failed"))
     }
 }
 

@@ -189,13 +189,17 @@ impl Truth {
         {
             self.push(maybe);
         }
-        assert!(end >= least, "it ends at {end}, {least} was promised");
-        assert!(end <= self.end, "it ends at {end}, {} was written", self.end);
+        assert!(end >= least, "the log ends at {end}, but {least} was guaranteed");
+        assert!(end <= self.end, "the log ends at {end}, but only {} was written", self.end);
         self.past.cut(end);
         self.batches.retain(|batch| batch.end() <= end);
         let is_whole = self.batches.last().is_none_or(|batch| batch.end() == end);
-        assert!(is_whole || start == end, "it ends at {end}, inside of a batch");
-        assert!(start <= self.start, "it begins at {start}, {} was asked for", self.start);
+        assert!(is_whole || start == end, "the log ends at {end}, inside a batch");
+        assert!(
+            start <= self.start,
+            "the log starts at {start}, after the requested {}",
+            self.start
+        );
         let old_start = self.start.min(end);
         if self.past.is_unfinished && may_fail {
             self.take_over_what_can_be_read(log);
@@ -203,7 +207,7 @@ impl Truth {
             self.take_over_opened(log, start);
         } else if !may_fail && self.past.bound() > 0 && start < old_start {
             let is_same = read(log, old_start, end) == self.bytes(old_start, end);
-            assert!(is_same, "other bytes than were left by compaction");
+            assert!(is_same, "the compacted bytes have changed");
             self.take_over_opened(log, start);
         }
         let mut deleted = Ok(());
@@ -250,7 +254,7 @@ impl Truth {
         for offset in [self.start, (self.start + visible) / 2, visible] {
             assert!(
                 read(log, offset, visible) == self.bytes(offset, visible),
-                "other bytes from {offset} to {visible}"
+                "wrong bytes from {offset} to {visible}"
             );
         }
         assert!(log.read(self.end + 1, 10, i64::MAX, true).is_err());
@@ -271,7 +275,7 @@ impl Truth {
         for offset in [self.start, (self.start + visible) / 2] {
             let read = log.read(offset, usize::MAX, visible, true).map(|read| read.to_bytes());
             if let Ok(Ok(bytes)) = read {
-                assert!(bytes == self.bytes(offset, visible), "other bytes from {offset}");
+                assert!(bytes == self.bytes(offset, visible), "wrong bytes from {offset}");
             }
         }
     }
@@ -349,7 +353,7 @@ impl Truth {
         let is_found = |txn: &(i64, i64)| found.iter().any(|(_, last)| *last == txn.1);
         assert!(
             found.iter().all(is_right) && aborted.iter().filter(is_due).all(is_found),
-            "aborted: {found:?} found, {aborted:?} in truth"
+            "aborted transactions: found {found:?}, expected {aborted:?}"
         );
     }
 }

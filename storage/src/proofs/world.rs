@@ -372,7 +372,7 @@ impl World {
         if self.power().is_off() {
             return;
         }
-        assert!(is_clean || self.failing.is_some(), "the process does not stop cleanly");
+        assert!(is_clean || self.failing.is_some(), "the shutdown was not clean");
         self.power().kill();
         self.start(self.power().of_next_process(), Least::All);
     }
@@ -415,7 +415,7 @@ impl World {
                 self.is_down = true;
                 return;
             }
-            Err(error) => panic!("the node does not start: {error}"),
+            Err(error) => panic!("the node failed to start: {error}"),
         };
         self.process = process;
         self.is_down = power.is_off();
@@ -423,7 +423,7 @@ impl World {
             return;
         }
         if self.failing.is_none() {
-            assert!(report.failed.is_empty(), "a log does not open: {:?}", report.failed);
+            assert!(report.failed.is_empty(), "a log failed to open: {:?}", report.failed);
             assert!(report.offline.is_empty(), "a directory is offline: {:?}", report.offline);
         }
         for at in 0..self.partitions.len() {

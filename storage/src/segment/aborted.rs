@@ -97,7 +97,7 @@ impl Segment {
             let Some(entry) = index.get(at).map_err(failed)? else { break };
             if !entry.is_plausible(self.base_offset, before) {
                 let path = path.display();
-                tracing::warn!(%path, at, "Rebuilding a transaction index: an entry is damaged");
+                tracing::warn!(%path, at, "Rebuilding a transaction index: an entry is corrupt");
                 return Ok(None);
             }
             before = Some(entry.last_offset);

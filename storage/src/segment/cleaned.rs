@@ -120,7 +120,9 @@ impl CleanedSegment {
     }
 
     fn file(&self) -> io::Result<&Arc<dyn File>> {
-        self.file.as_ref().ok_or_else(|| io::Error::other("the cleaned segment was not begun"))
+        self.file
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the file of the cleaned segment was not created"))
     }
 
     pub(crate) fn base_offset(&self) -> i64 {
@@ -167,7 +169,7 @@ impl CleanedSegment {
     /// Writes the rest and the indexes, and makes the bytes of all files durable; not their names.
     pub(crate) fn finish(&mut self, fs: &dyn Fs) -> io::Result<()> {
         self.write()?;
-        assert_eq!(self.written, self.noted, "every batch was noted");
+        assert_eq!(self.written, self.noted, "every written batch must be indexed");
         self.indexes.note_time(self.base_offset);
         self.file()?.sync_data()?;
         let path =

@@ -152,7 +152,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Keeps the entries at the front that `holds` is true for. Only in memory.
     pub(crate) fn retain_front(&mut self, holds: impl Fn(&E) -> bool) {
-        debug_assert!(matches!(self, Self::Memory(_)), "a sealed index is not cut");
+        debug_assert!(matches!(self, Self::Memory(_)), "a sealed index is not truncated");
         if let Self::Memory(entries) = self {
             let kept = entries.partition_point(holds);
             entries.truncate(kept);

@@ -181,7 +181,10 @@ impl Segment {
         let last = indexes.offsets.last().map_err(|error| error.to_string())?;
         let start = last.map_or(0, |last| u64::from(last.position));
         if last.is_some() && start >= self.size() {
-            return Err(format!("the last entry points to {start} of {}", self.size()));
+            return Err(format!(
+                "the last entry points to position {start}, but the segment has {} bytes",
+                self.size()
+            ));
         }
         let failed = |error: SegmentError| error.to_string();
         let mut scan = self.scan(fs, start, self.size()).map_err(failed)?;
@@ -191,13 +194,16 @@ impl Segment {
             if let Some(last) = last.filter(|_| is_first)
                 && relative != Some(last.relative_offset)
             {
-                return Err(format!("the last entry does not fit the batch at {start}"));
+                return Err(format!("the last entry does not match the batch at position {start}"));
             }
             if batch.position - start > UNINDEXED_BYTES_MAX {
-                return Err(format!("nothing behind position {start} is indexed"));
+                return Err(format!("the batches after position {start} are not indexed"));
             }
             if batch.header.max_timestamp > indexes.max_timestamp.timestamp {
-                return Err(format!("no entry for the time of the batch at {}", batch.position));
+                return Err(format!(
+                    "the time index lacks the timestamp of the batch at position {}",
+                    batch.position
+                ));
             }
             is_first = false;
         }

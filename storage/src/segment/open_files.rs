@@ -201,7 +201,7 @@ impl Shared {
             && !slot.log_dir.is_offline()
             && let Err(error) = file.sync_data()
         {
-            slot.log_dir.take_offline(&format!("cannot sync a file before it is closed: {error}"));
+            slot.log_dir.take_offline(&format!("cannot fsync a file before closing it: {error}"));
         }
         let closed = self.clock.lock().close(slot);
         closed.is_some()

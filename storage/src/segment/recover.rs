@@ -134,7 +134,7 @@ impl Segment {
             // What was saved may not fit the file: everything is looked at then.
             return self.recover(fs, recovery_point, index_interval_bytes, None, visit);
         }
-        assert!(valid_bytes <= self.size(), "no more bytes are good than there are");
+        assert!(valid_bytes <= self.size(), "the valid bytes cannot exceed the segment size");
         self.set_indexes(indexes);
         self.reset_aborted(has_control_batches);
         Ok(Recovered { valid_bytes, next_offset, damage })

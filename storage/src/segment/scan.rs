@@ -114,13 +114,13 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         let batch = BatchAt { position, header };
         if batch.end() > self.end {
             let there = self.end - position;
-            let text = format!("the batch has {} bytes and {there} are there", header.size());
+            let text = format!("the batch has {} bytes, but only {there} remain", header.size());
             return Err(self.segment.corrupt(position, text));
         }
         let in_order = header.base_offset >= self.offset_min && header.last_offset_delta >= 0;
         if !in_order || relative(self.segment.base_offset, header.last_offset()).is_none() {
             let text = format!(
-                "offsets {} to {} where at least {} is due",
+                "the batch has offsets {} to {}, expected at least {}",
                 header.base_offset,
                 header.last_offset(),
                 self.offset_min

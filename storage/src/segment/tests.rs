@@ -134,7 +134,7 @@ fn a_torn_end_is_told_from_a_hole() {
     let recovered = torn.recover(&fs, 0, INTERVAL, None, &mut |_| seen += 1).unwrap();
     assert_eq!((recovered.valid_bytes, seen), (hole.position, 10));
     let text = recovered.damage.unwrap().to_string();
-    assert!(text.contains("00000000000000000100.log is damaged at position"), "{text}");
+    assert!(text.contains("00000000000000000100.log is corrupt at position"), "{text}");
     let after = torn.find_good_batch(&fs, hole.position, recovered.next_offset).unwrap();
     assert_eq!(after, Some(hole.end()));
     // Below the recovery point only headers are looked at.

@@ -105,7 +105,8 @@ fn write_in_transactions(bootstrap: &str, topic: &str) -> String {
     let read = LETTERS_OF_A_CODEC * CODECS.len() as i64;
     unread.add_partition_offset(topic, 0, Offset::Offset(read)).unwrap();
     consumer.assign(&unread).unwrap();
-    let message = (0..5).find_map(|_| consumer.poll(PATIENCE)).expect("a record comes").unwrap();
+    let message =
+        (0..5).find_map(|_| consumer.poll(PATIENCE)).expect("a record should arrive").unwrap();
     let (offset, word) = (message.offset(), message.payload_view::<str>());
     format!("  {offset} {word:?}\ncommitted: {:?}\n", consumer.committed(PATIENCE))
 }
@@ -128,7 +129,7 @@ fn read(consumer: &BaseConsumer) -> String {
     for offset in 0..LETTERS_OF_A_CODEC * CODECS.len() as i64 {
         // A poll also ends, empty, when the group's assignment changes.
         let message = (0..5).find_map(|_| consumer.poll(PATIENCE));
-        let message = message.expect("a record comes").unwrap();
+        let message = message.expect("a record should arrive").unwrap();
         assert_eq!(message.offset(), offset);
         if offset % LETTERS_OF_A_CODEC == 0 {
             let (key, value) = (message.key_view::<str>(), message.payload_view::<str>());

@@ -30,9 +30,9 @@ fuzz_target!(|data: &[u8]| {
     }
     if let Ok(valid) = accepted {
         let written = valid.to_bytes(7, 1);
-        let view = BatchView::read(&written).expect("what was accepted is a batch");
-        view.verify_checksum().expect("with its checksum");
-        let records = view.plain_records(LIMIT).expect("that can be decompressed");
+        let view = BatchView::read(&written).expect("an accepted batch parses");
+        view.verify_checksum().expect("an accepted batch has a valid checksum");
+        let records = view.plain_records(LIMIT).expect("an accepted batch decompresses");
         let count = records.iter().filter(Result::is_ok).count();
         assert_eq!(count, view.header().records_count as usize);
         assert_eq!(count, records.iter().count());

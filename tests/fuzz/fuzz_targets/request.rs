@@ -18,7 +18,7 @@ fuzz_target!(|data: &[u8]| {
     assert!(peak <= allocation_limit(data.len()), "{peak} bytes for {}", data.len());
     if let Ok((header, request)) = decoded {
         let bytes = encode(&header, &request);
-        let (_, again) = decode(bytes.clone()).expect("what was written can be read");
+        let (_, again) = decode(bytes.clone()).expect("an encoded request decodes");
         assert_eq!(encode(&header, &again), bytes);
     }
 });

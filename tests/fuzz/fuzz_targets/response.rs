@@ -26,7 +26,7 @@ fuzz_target!(|data: &[u8]| {
     assert!(peak <= allocation_limit(body.len()), "{peak} bytes for {}", body.len());
     if let Ok(response) = decoded {
         let bytes = encode(&response);
-        let again = decode(bytes.clone()).expect("what was written can be read");
+        let again = decode(bytes.clone()).expect("an encoded response decodes");
         assert_eq!(encode(&again), bytes);
     }
 });

@@ -42,7 +42,7 @@ fn main() {
     }
     let begun = Instant::now();
     create(&mut Client::connect(&brokers[1].bootstrap()), count);
-    println!("{count} entries made in {:.2} s", begun.elapsed().as_secs_f64());
+    println!("created {count} ACLs in {:.2} s", begun.elapsed().as_secs_f64());
 
     let mut costs = [Vec::new(), Vec::new()];
     // The first round warms up.
@@ -58,7 +58,7 @@ fn main() {
     // What else the machine does weighs on both measurements of a round.
     let ratios: Vec<f64> =
         guarded.iter().zip(plain).map(|(with, without)| with / without).collect();
-    println!("without an authorizer: {:.2} us of CPU a request", median(plain));
+    println!("without an authorizer: {:.2} us of CPU per request", median(plain));
     println!("with {count} ACLs: {:.2} us", median(guarded));
     println!("{:+.1} %, the median of {ROUNDS} rounds", (median(&ratios) - 1.0) * 100.0);
     brokers.into_iter().for_each(Barnabas::stop);

@@ -41,18 +41,18 @@ fn main() {
     let mut broker = node.start();
     let memory = |broker: &mut Barnabas| resident_mb(broker.process().pid());
     println!(
-        "idle without the page {:.1} MB, with it {:.1}",
+        "idle without the web console {:.1} MB, with it {:.1}",
         memory(&mut without),
         memory(&mut broker)
     );
     without.stop();
     page(&address, "fresh", rounds);
-    println!("after it was looked at {:.1} MB", memory(&mut broker));
+    println!("after browsing {:.1} MB", memory(&mut broker));
     fill(&broker.bootstrap());
     println!("{TOPICS} topics and {GROUPS} groups {:.1} MB", memory(&mut broker));
     page(&address, "full", rounds);
-    println!("after it was looked at {:.1} MB", memory(&mut broker));
-    list(&broker.bootstrap(), rounds, "of all");
+    println!("after browsing {:.1} MB", memory(&mut broker));
+    list(&broker.bootstrap(), rounds, "with all topics");
     broker.stop();
 }
 
@@ -61,12 +61,13 @@ fn beside_kcat(rounds: usize) {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
-    list(&bootstrap, 5 * rounds, "of none");
+    list(&bootstrap, 5 * rounds, "without topics");
     for (lines, size) in LINES {
         let file = node.scratch().join("lines");
         // Numbers differ, as real lines do.
         let line = |number| format!("{number:0>size$}\n", size = size - 1);
-        std::fs::write(&file, (0..lines).map(line).collect::<String>()).expect("room for lines");
+        std::fs::write(&file, (0..lines).map(line).collect::<String>())
+            .expect("the input file is writable");
         let mut took = [const { Vec::new() }; 4];
         for round in 0..rounds {
             let (ours, theirs) = (format!("ours-{size}-{round}"), format!("kcat-{size}-{round}"));
@@ -106,7 +107,8 @@ fn list(bootstrap: &str, rounds: usize, what: &str) {
 fn seconds(program: &Path, words: &[&str]) -> f64 {
     let started = Instant::now();
     let mut command = Command::new(program);
-    let ended = command.args(words).stdout(Stdio::null()).status().expect("the program is there");
+    let ended =
+        command.args(words).stdout(Stdio::null()).status().expect("the program is installed");
     assert!(ended.success(), "{program:?} {words:?}");
     started.elapsed().as_secs_f64()
 }
@@ -134,11 +136,11 @@ fn page(address: &str, what: &str, rounds: usize) {
 }
 
 fn get(address: &str, path: &str) {
-    let mut stream = TcpStream::connect(address).expect("the page is there");
+    let mut stream = TcpStream::connect(address).expect("the web console is listening");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it takes requests");
+    stream.write_all(request.as_bytes()).expect("the request is sent");
     let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).expect("it answers");
+    let _ = stream.read_to_end(&mut answer).expect("the response arrives");
     assert!(answer.starts_with(b"HTTP/1.1 200"), "{path}: {}", String::from_utf8_lossy(&answer));
 }
 

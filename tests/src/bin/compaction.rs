@@ -96,7 +96,7 @@ fn write_log(dir: &Path, keys: &[u32]) {
             (*key, value.clone())
         }));
     }
-    log.roll().expect("a segment behind all of these");
+    log.roll().expect("the log rolls");
     append(&mut [(u32::MAX, Vec::new())].into_iter());
     assert!(logs.close(1), "the log is closed cleanly");
 }
@@ -175,7 +175,7 @@ fn copy(from: &Path, to: &Path) {
         if path.is_dir() {
             self::copy(&path, &copy);
         } else if path.extension().is_some_and(|end| end == "log") {
-            fs::hard_link(&path, &copy).expect("a second name");
+            fs::hard_link(&path, &copy).expect("a hard link");
         } else {
             fs::copy(&path, &copy).expect("a copy");
         }
@@ -251,7 +251,7 @@ fn measure(name: &str, source: &Path, rounds: usize) {
     }
     let (our, their) =
         (peak_resident_mb(ours.process.pid()), peak_resident_mb(theirs.process.pid()));
-    println!("| | MB at most | {our:.0} | {their:.0} | {:.2} |", their / our);
+    println!("| | peak MB | {our:.0} | {their:.0} | {:.2} |", their / our);
 }
 
 /// `median (min-max)`

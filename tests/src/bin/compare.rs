@@ -192,7 +192,7 @@ fn touch_free_memory(directory: &std::path::Path) {
     for _ in 0..TOUCHED_MIB {
         file.write_all(&block).expect("space for a file");
     }
-    std::fs::remove_file(&path).expect("the file is there");
+    std::fs::remove_file(&path).expect("the file exists");
 }
 
 /// What the command line asks for.

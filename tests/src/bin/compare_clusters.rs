@@ -161,5 +161,5 @@ fn restart(cluster: &mut Cluster) {
     let serving = started.elapsed().as_secs_f64();
     cluster.wait_until_whole();
     let whole = started.elapsed().as_secs_f64();
-    println!("all three started again: serve after {serving:.2} s, all in sync after {whole:.2} s");
+    println!("full restart: serving after {serving:.2} s, all in sync after {whole:.2} s");
 }

@@ -31,7 +31,8 @@ fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
     let mut member = Member::new(GROUP, &format!("member-{number}"), TOPIC);
     while number < staying.load(Ordering::Acquire) {
         let answer = member.beat(&mut client);
-        *part.lock().expect("nobody panics") = (member.epoch, member.partitions().collect());
+        *part.lock().expect("the lock is not poisoned") =
+            (member.epoch, member.partitions().collect());
         // Who has been told what it has says at once that it does.
         if answer.assignment.is_none() {
             let interval_ms = u64::try_from(answer.heartbeat_interval_ms).expect("a time");
@@ -45,7 +46,7 @@ fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
 fn is_settled(parts: &[Part], partitions: usize) -> bool {
     let (mut epochs, mut read) = (BTreeSet::new(), BTreeSet::new());
     let is_full = parts.iter().all(|part| {
-        let part = part.lock().expect("nobody panics");
+        let part = part.lock().expect("the lock is not poisoned");
         epochs.insert(part.0);
         read.extend(part.1.iter().copied());
         part.1.len() == partitions / parts.len()
@@ -61,9 +62,7 @@ fn report(what: &str, parts: &[Part], partitions: usize, broker: &mut Barnabas) 
     }
     let (seconds, cpu) = (begun.elapsed().as_secs_f64(), cpu_seconds(pid) - cpu);
     let (memory, peak) = (resident_mb(pid), peak_resident_mb(pid));
-    println!(
-        "{what}: {seconds:.2} s, {cpu:.2} s of the broker's CPU, {memory:.0} MB (at most {peak:.0})"
-    );
+    println!("{what}: {seconds:.2} s, {cpu:.2} s of broker CPU, {memory:.0} MB (peak {peak:.0})");
 }
 
 fn main() {

@@ -3,7 +3,7 @@
 //!
 //!     cargo run --release -p tests --bin partitions [COUNT [SECONDS IDLE]]
 
-#![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
+#![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -27,8 +27,8 @@ fn main() {
     report("empty", &mut broker, &node, idle);
 
     let started = Instant::now();
-    topic::create(&node.bootstrap(), TOPIC, i32::try_from(count).expect("not that many"));
-    println!("{count} partitions created, all serve: {:.2} s", started.elapsed().as_secs_f64());
+    topic::create(&node.bootstrap(), TOPIC, i32::try_from(count).expect("the count fits in i32"));
+    println!("{count} partitions created and online: {:.2} s", started.elapsed().as_secs_f64());
     report("never written", &mut broker, &node, idle);
 
     for (name, acks) in [("acks=1", 1), ("acks=all", -1)] {
@@ -64,7 +64,7 @@ fn stop(mut broker: Barnabas) {
     let started = Instant::now();
     broker.stop();
     let (elapsed, cpu) = (started.elapsed(), cpu_seconds_of_ended() - before);
-    println!("clean stop: {:.2} s, {cpu:.2} s of CPU", elapsed.as_secs_f64());
+    println!("clean shutdown: {:.2} s, {cpu:.2} s of CPU", elapsed.as_secs_f64());
 }
 
 fn start(what: &str, node: &Node) -> Barnabas {
@@ -81,11 +81,12 @@ fn report(state: &str, broker: &mut Barnabas, node: &Node, idle: Duration) {
     let before = cpu_seconds(pid);
     std::thread::sleep(idle);
     let used = (cpu_seconds(pid) - before) / idle.as_secs_f64();
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).expect("it runs").count();
+    let descriptors =
+        fs::read_dir(format!("/proc/{pid}/fd")).expect("the broker is running").count();
     println!(
-        "{state}: {:.2} % of a core idle, RSS {:.0} MB, {descriptors} descriptors, {} folders",
+        "{state}: {:.2} % of a core idle, RSS {:.0} MB, {descriptors} descriptors, {} directories",
         used * 100.0,
         resident_mb(pid),
-        fs::read_dir(node.data()).expect("it has data").count()
+        fs::read_dir(node.data()).expect("the data directory exists").count()
     );
 }

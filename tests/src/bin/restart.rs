@@ -2,7 +2,7 @@
 //!
 //!     cargo run --release -p tests --bin restart [GIGABYTES [PARTITIONS [ROUNDS]]]
 
-#![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
+#![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
 use std::time::Instant;
 
@@ -31,7 +31,7 @@ fn main() {
 fn round(bytes: usize, partitions: usize) -> f64 {
     let node = Node::new();
     let broker = node.start();
-    let count = i32::try_from(partitions).expect("not that many");
+    let count = i32::try_from(partitions).expect("the count fits in i32");
     topic::create(&node.bootstrap(), TOPIC, count);
     let load = Load {
         connections: CONNECTIONS,
@@ -48,7 +48,7 @@ fn round(bytes: usize, partitions: usize) -> f64 {
     let broker = node.start();
     let seconds = started.elapsed().as_secs_f64();
     println!(
-        "{:.2} GB in {partitions} partitions, serves {seconds:.3} s after exec",
+        "{:.2} GB in {partitions} partitions, ready {seconds:.3} s after exec",
         done.bytes as f64 / 1e9
     );
     broker.stop();

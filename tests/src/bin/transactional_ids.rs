@@ -6,7 +6,7 @@
 //! Their records are written into `__transaction_state` in large batches, as Kafka's admin client may:
 //! millions of producers would take an hour to begin.
 
-#![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
+#![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
 use std::time::{Duration, Instant};
 
@@ -41,9 +41,9 @@ fn main() {
 
     let started = Instant::now();
     let mut broker = node.start();
-    println!("serves after kill -9: {:.2} s", started.elapsed().as_secs_f64());
+    println!("ready after kill -9: {:.2} s", started.elapsed().as_secs_f64());
     wait_until_known(&node.bootstrap(), count.min(ASKED));
-    println!("knows all {count} ids: {:.2} s", started.elapsed().as_secs_f64());
+    println!("loaded all {count} ids: {:.2} s", started.elapsed().as_secs_f64());
     report("loaded", &mut broker);
     broker.stop();
 }

@@ -64,7 +64,7 @@ fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
             start.wait();
             let cpu = || [pid, std::process::id()].map(cpu_seconds);
             let (begun, before) = (Instant::now(), cpu());
-            let done = running.into_iter().map(|one| one.join().expect("a producer does not fail"));
+            let done = running.into_iter().map(|one| one.join().expect("a producer panicked"));
             let took: Vec<f64> = done.flatten().collect();
             let [broker, clients] = cpu();
             let cpu = [broker - before[0], clients - before[1]];

@@ -44,19 +44,21 @@ fn config(access: &Access) -> ClientConfig {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("the provider has them")
+        .expect("the provider supports the default versions")
         .with_root_certificates(roots);
     match &access.certificate {
         None => config.with_no_client_auth(),
         Some(file) => {
             let key = PrivateKeyDer::from_pem_file(file).expect("the file begins with a key");
-            config.with_client_auth_cert(certificates(file), key).expect("key and certificate fit")
+            config
+                .with_client_auth_cert(certificates(file), key)
+                .expect("the key matches the certificate")
         }
     }
 }
 
 fn certificates(file: &Path) -> Vec<CertificateDer<'static>> {
-    let found = CertificateDer::pem_file_iter(file).expect("the file is there");
+    let found = CertificateDer::pem_file_iter(file).expect("the file exists");
     found.collect::<Result<_, _>>().expect("certificates")
 }
 

@@ -68,7 +68,7 @@ impl Cluster {
     /// Waits until no other node counts this one among the brokers any more.
     pub fn wait_until_missed(&self, id: i32) {
         for other in self.running().filter(|other| *other != id) {
-            wait_until(&format!("node {other} misses node {id}"), || {
+            wait_until(&format!("node {other} sees node {id} as fenced"), || {
                 let said = self.metadata(other, None)?;
                 said.brokers.iter().all(|broker| broker.node_id != id).then_some(())
             });
@@ -77,7 +77,7 @@ impl Cluster {
 
     /// Waits until a node sees that a replica is not in sync any more.
     pub fn wait_until_harmed(&self, id: i32) {
-        wait_until(&format!("node {id} sees that a replica is behind"), || {
+        wait_until(&format!("node {id} sees an under-replicated partition"), || {
             let said = self.metadata(id, None)?;
             let mut partitions = said.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.any(|partition| !is_whole(partition)).then_some(())

@@ -122,7 +122,7 @@ impl Clients {
 }
 
 fn joined(clients: Vec<JoinHandle<Vec<Told>>>) -> Vec<Vec<Told>> {
-    clients.into_iter().map(|client| client.join().expect("the client has said why")).collect()
+    clients.into_iter().map(|client| client.join().expect("a client panicked")).collect()
 }
 
 fn read_logs(shared: &Shared, topic: &str) -> Logs {
@@ -189,7 +189,7 @@ fn produce(shared: &Shared, id: u32) -> Vec<Told> {
         producer.poll(TURN);
         told.try_iter().for_each(&mut note);
     }
-    producer.flush(PATIENCE).expect("everything is answered in the end");
+    producer.flush(PATIENCE).expect("failed to flush the producer");
     told.try_iter().for_each(&mut note);
     notes
 }
@@ -220,7 +220,7 @@ fn consume(shared: &Shared, _id: u32) -> Vec<Told> {
                 return notes;
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
-            assert!(Instant::now() < deadline, "a consumer stands at {read:?} before {ends:?}");
+            assert!(Instant::now() < deadline, "a consumer is stuck at {read:?} before {ends:?}");
         }
         match consumer.poll(TURN) {
             Some(Ok(message)) => {
@@ -229,7 +229,7 @@ fn consume(shared: &Shared, _id: u32) -> Vec<Told> {
                 notes.push(Told::Read { partition, offset, value: value(message.payload()) });
             }
             Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AutoOffsetReset))) => {
-                panic!("a consumer at {read:?} was told that its position does not exist");
+                panic!("the position {read:?} of a consumer is out of range");
             }
             // Brokers go and come.
             Some(Err(_)) | None => {}

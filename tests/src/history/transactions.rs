@@ -82,9 +82,11 @@ impl Session {
                 .set("reconnect.backoff.max.ms", "200")
                 .create_with_context(Acks(sender))
                 .expect("the producer's configuration is valid");
-            match persist("begins", || producer.init_transactions(CALL)) {
+            match persist("init_transactions", || producer.init_transactions(CALL)) {
                 Ok(()) => return Self { producer: Arc::new(producer), told },
-                Err(error) => assert!(Instant::now() < deadline, "{id} does not begin: {error}"),
+                Err(error) => {
+                    assert!(Instant::now() < deadline, "{id} failed to initialize: {error}")
+                }
             }
         }
     }
@@ -96,7 +98,7 @@ impl Session {
 
     /// Commits, or aborts what cannot be committed.
     fn commit(&self) -> Outcome {
-        match persist("commits", || self.producer.commit_transaction(CALL)) {
+        match persist("commit_transaction", || self.producer.commit_transaction(CALL)) {
             Ok(()) => Outcome::Committed,
             Err(KafkaError::Transaction(error)) if error.txn_requires_abort() => {
                 self.abort().unwrap_or(Outcome::Undecided)
@@ -111,7 +113,7 @@ impl Session {
             let _ = self.producer.flush(TURN);
             self.producer.abort_transaction(SERVED)
         };
-        persist("aborts", abort).map(|()| Outcome::Aborted)
+        persist("abort_transaction", abort).map(|()| Outcome::Aborted)
     }
 }
 
@@ -121,7 +123,7 @@ fn persist(what: &str, mut act: impl FnMut() -> KafkaResult<()>) -> KafkaResult<
     loop {
         match act() {
             Err(error) if may_be_done_again(&error) => {
-                assert!(Instant::now() < deadline, "a producer {what}, and nothing comes: {error}");
+                assert!(Instant::now() < deadline, "{what} timed out: {error}");
             }
             done => return done,
         }
@@ -220,7 +222,10 @@ pub(super) fn copy(shared: &Shared, _id: u32) -> Vec<Told> {
                     return notes;
                 }
                 let deadline = deadline.get_or_init(|| Instant::now() + PATIENCE);
-                assert!(Instant::now() < *deadline, "a copier stands at {next:?} before {ends:?}");
+                assert!(
+                    Instant::now() < *deadline,
+                    "the copier is stuck at {next:?} before {ends:?}"
+                );
             }
             let messages = read_some(&consumer);
             if messages.is_empty() {
@@ -297,7 +302,7 @@ fn send_offsets(
     let (producer, (sender, sent)) = (Arc::clone(&session.producer), channel());
     drop(std::thread::spawn(move || {
         let send = || producer.send_offsets_to_transaction(&offsets, &group, CALL);
-        let _ = sender.send(persist("commits offsets", send));
+        let _ = sender.send(persist("send_offsets_to_transaction", send));
     }));
     sent.recv_timeout(GIVEN_UP).ok()?.ok()
 }

@@ -12,7 +12,7 @@ pub fn run(bootstrap: &str, topic: &str, partitions: usize, partition_max_bytes:
                 scope.spawn(move || read(bootstrap, topic, partition, partition_max_bytes))
             })
             .collect();
-        readers.into_iter().map(|reader| reader.join().expect("a reader does not fail")).sum()
+        readers.into_iter().map(|reader| reader.join().expect("a reader panicked")).sum()
     })
 }
 
@@ -49,7 +49,7 @@ fn read(bootstrap: &str, topic: &str, partition: usize, max_bytes: i32) -> usize
             if header.size() > records.len() {
                 break;
             }
-            assert_eq!(header.base_offset, offset, "offsets follow each other");
+            assert_eq!(header.base_offset, offset, "offsets must be contiguous");
             offset = header.next_offset();
             records = &records[header.size()..];
         }
@@ -58,7 +58,7 @@ fn read(bootstrap: &str, topic: &str, partition: usize, max_bytes: i32) -> usize
         }
         assert!(
             length > 0,
-            "an empty answer at {offset} below the high watermark {high_watermark}"
+            "empty response at {offset}, below the high watermark {high_watermark}"
         );
     }
 }

@@ -63,7 +63,7 @@ fn ask(
     let mut connection = Connection::open(bootstrap);
     let mut answer = connection.call(&out.frame());
     let (_throttle, count) = (answer.i32(), answer.i32());
-    assert_eq!(count, 1, "one topic was asked for");
+    assert_eq!(count, 1, "expected one topic in the response");
     let _ = answer.string();
     assert_eq!(answer.i16(), 0, "CreateTopics {topic}");
 }
@@ -73,7 +73,7 @@ fn wait_until_served(address: &str, topic: &str, partitions: &[i32]) {
     let mut connection = Connection::open(address);
     let begun = Instant::now();
     while !all_serve(&mut connection, topic, partitions) {
-        assert!(begun.elapsed() < PATIENCE, "{topic} does not serve");
+        assert!(begun.elapsed() < PATIENCE, "{topic} did not come online");
         // Nothing tells a client that a partition serves; asking without pause would be a load.
         std::thread::sleep(Duration::from_millis(5));
     }

@@ -66,7 +66,7 @@ fn until_done(mut attempt: impl FnMut() -> i16) {
         if code == 0 {
             return;
         }
-        assert!(is_passing(code), "a transaction cannot go on: error {code}");
+        assert!(is_passing(code), "the transaction failed with error {code}");
         assert!(begun.elapsed() < PATIENCE, "still error {code}");
         sleep(PAUSE);
     }

@@ -115,10 +115,10 @@ impl Connection {
             self.flush();
         }
         let mut length = [0; 4];
-        self.reader.read_exact(&mut length).expect("the broker answers");
+        self.reader.read_exact(&mut length).expect("failed to read a response");
         let length = usize::try_from(i32::from_be_bytes(length)).expect("a length");
         self.payload.resize(length, 0);
-        self.reader.read_exact(&mut self.payload).expect("a whole answer");
+        self.reader.read_exact(&mut self.payload).expect("the response is truncated");
         In(&self.payload[4..])
     }
 

@@ -39,7 +39,8 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "authority");
         let key = KeyPair::generate().expect("the system has randomness");
-        let issuer = CertifiedIssuer::self_signed(params, key).expect("the parameters fit");
+        let issuer =
+            CertifiedIssuer::self_signed(params, key).expect("valid certificate parameters");
         let authority = Self { directory: directory.to_owned(), issuer };
         std::fs::write(authority.pem(), authority.issuer.pem()).expect("the directory is writable");
         authority
@@ -87,7 +88,7 @@ impl Authority {
     #[must_use]
     pub fn issue_by(&self, name: &str, params: &CertificateParams) -> Certificate {
         let key = KeyPair::generate().expect("the system has randomness");
-        let issued = params.signed_by(&key, &self.issuer).expect("the parameters fit");
+        let issued = params.signed_by(&key, &self.issuer).expect("valid certificate parameters");
         let certificate = Certificate { stem: self.directory.join(name) };
         let text = key.serialize_pem() + &issued.pem() + &self.issuer.pem();
         // In one step: brokers and clients may read it at any time.

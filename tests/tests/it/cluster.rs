@@ -39,7 +39,7 @@ use tests::topics::try_create_topic;
 fn create_topic(cluster: &Cluster, through: i32, name: &str) {
     let done = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(|error| error.code());
     let mut client = Client::connect(&cluster.bootstrap_of(through));
-    wait_until(&format!("{name} is made through node {through}"), || {
+    wait_until(&format!("{name} is created through node {through}"), || {
         let answer = try_create_topic(&mut client, name, 3, &[]);
         done.contains(&answer.error_code).then_some(())
     });
@@ -137,9 +137,9 @@ fn a_node_that_comes_back_empty_is_taken_in_again() {
 fn nodes_that_start_one_after_the_other_are_alive_before_they_are_ready() {
     let mut cluster = Cluster::new(&[]);
     for id in NODES {
-        assert!(!cluster.is_ready(NODES[0]), "node 1 serves before node {id} is there");
+        assert!(!cluster.is_ready(NODES[0]), "node 1 is ready before node {id} has started");
         let connected = TcpStream::connect(cluster.bootstrap_of(NODES[0]));
-        assert!(connected.is_err(), "clients wait for node 1 instead of turning to others");
+        assert!(connected.is_err(), "node 1 accepts connections that it cannot serve");
         cluster.launch(id);
         wait_until(&format!("node {id} is alive"), || cluster.is_alive(id).then_some(()));
     }
@@ -149,11 +149,11 @@ fn nodes_that_start_one_after_the_other_are_alive_before_they_are_ready() {
 
     cluster.kill(1);
     cluster.kill(2);
-    wait_until("node 3 knows that too few are left", || (!cluster.is_ready(3)).then_some(()));
-    wait_until("node 3 is alive nevertheless", || cluster.is_alive(3).then_some(()));
+    wait_until("node 3 detects the loss of the majority", || (!cluster.is_ready(3)).then_some(()));
+    wait_until("node 3 is still alive", || cluster.is_alive(3).then_some(()));
     cluster.launch(1);
-    wait_until("two are enough", || cluster.is_ready(3).then_some(()));
+    wait_until("the majority is restored", || cluster.is_ready(3).then_some(()));
     cluster.freeze(3);
-    assert!(!cluster.is_alive(3), "a node that hangs answers nothing");
+    assert!(!cluster.is_alive(3), "a frozen node passed the liveness check");
     cluster.thaw(3);
 }

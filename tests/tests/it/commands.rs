@@ -26,7 +26,7 @@ pub(crate) fn ask(bootstrap: &str, words: &str) -> Answer {
 /// Repeats a question until the answer has this in it: not every broker has heard at once of a change, or of a new
 /// member.
 pub(crate) fn ask_until(bootstrap: &str, words: &str, text: &str) -> String {
-    wait_until(&format!("{text} in what {words} says"), || {
+    wait_until(&format!("{text} in the output of {words}"), || {
         Some(ask(bootstrap, words).stdout).filter(|said| said.contains(text))
     })
 }

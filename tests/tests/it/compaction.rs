@@ -188,7 +188,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     let (early, late) = (DAY_MS / 4, DAY_MS / 4 + RETENTION_MS);
     for (dirty, after_ms) in [(clean, early), (0, late), (0, late + 1)] {
         let now_ms = BEGIN_MS + after_ms;
-        let what = format!("seed {seed}, from {dirty}, {after_ms} ms after the beginning");
+        let what = format!("seed {seed}, from {dirty}, {after_ms} ms after the start");
         log.set_clean_point(dirty);
         let done = manager.clean_now(&partition(), &At(now_ms)).unwrap();
         log.tick(now_ms);

@@ -74,12 +74,12 @@ fn read_all(client: &mut Client, records: usize) {
             }
             assert_eq!(batches.len(), records, "{}", found.partition_index);
             for (at, batch) in batches.iter().enumerate() {
-                batch.view().verify_checksum().expect("the records that were sent");
+                batch.view().verify_checksum().expect("a valid checksum");
                 assert_eq!(batch.header().base_offset, at as i64);
             }
             missing.retain(|partition| *partition != found.partition_index);
         }
-        assert!(missing.len() < before, "an answer without records");
+        assert!(missing.len() < before, "a response without records");
     }
 }
 

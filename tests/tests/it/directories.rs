@@ -126,7 +126,7 @@ fn leader(client: &mut Client, partition: i32) -> (i16, i32, Vec<i32>) {
     let mut answer = client.call(9, &request);
     let partitions = &mut answer.topics[0].partitions;
     let found = partitions.iter_mut().find(|found| found.partition_index == partition);
-    let found = found.expect("the topic has it");
+    let found = found.expect("the partition exists");
     (found.error_code, found.leader_id, std::mem::take(&mut found.offline_replicas))
 }
 
@@ -151,7 +151,7 @@ fn survives(spoil: impl Fn(&Path)) {
         } else {
             broker.stop()
         }
-        assert!(!b.is_dir() || folders(&b).is_empty(), "nothing of the topic is made anew");
+        assert!(!b.is_dir() || folders(&b).is_empty(), "no log of the topic may be recreated");
     }
     fs::rename(&b, node.scratch().join("spoiled")).expect("the node has stopped");
     fs::rename(&away, &b).expect("the node has stopped");
@@ -169,18 +169,18 @@ fn survives(spoil: impl Fn(&Path)) {
 
 #[test]
 fn a_directory_replaced_by_an_empty_one_is_not_begun_anew() {
-    survives(|dir| fs::create_dir(dir).expect("nothing is there"));
+    survives(|dir| fs::create_dir(dir).expect("the path is free"));
 }
 
 #[test]
 fn a_directory_that_became_a_file_is_offline() {
-    survives(|dir| fs::write(dir, "").expect("nothing is there"));
+    survives(|dir| fs::write(dir, "").expect("the path is free"));
 }
 
 /// Even root cannot read a link to itself.
 #[test]
 fn a_directory_that_cannot_be_read_is_offline() {
-    survives(|dir| symlink(dir, dir).expect("nothing is there"));
+    survives(|dir| symlink(dir, dir).expect("the path is free"));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn directories_are_described() {
 
     let b = node.scratch().join("b");
     fs::remove_dir_all(&b).expect("the node has stopped");
-    fs::write(&b, "").expect("nothing is there");
+    fs::write(&b, "").expect("the path is free");
     let broker = node.start();
     let rest: Vec<_> =
         described(&node).into_iter().map(|(_, error, partitions)| (error, partitions)).collect();
@@ -276,13 +276,13 @@ fn every_file_is_on_the_page_of_files() {
     }
     add_names(node.scratch(), &mut names);
     broker.stop();
-    assert!(names.remove("server.properties"), "that one is the test's");
+    assert!(names.remove("server.properties"), "the test writes this file");
     for some in ["barnabas-journal", "N.log", "durable", ".kafka_cleanshutdown"] {
         assert!(names.contains(some), "{some} is not among {names:?}");
     }
-    let page = fs::read_to_string(workspace().join("docs/FILES.md")).expect("the page");
+    let page = fs::read_to_string(workspace().join("docs/FILES.md")).expect("docs/FILES.md exists");
     names.retain(|name| !page.contains(&format!("`{name}`")));
-    assert_eq!(names, BTreeSet::new(), "docs/FILES.md does not speak of these");
+    assert_eq!(names, BTreeSet::new(), "docs/FILES.md does not mention these files");
 }
 
 #[test]

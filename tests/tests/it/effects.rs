@@ -25,7 +25,7 @@ const TOPIC: &str = "producers";
 /// A batch with one record of this moment.
 fn batch(mut builder: BatchBuilder, value: &[u8]) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
-    let now_ms = i64::try_from(now.as_millis()).expect("a clock before the end of time");
+    let now_ms = i64::try_from(now.as_millis()).expect("a timestamp that fits in i64");
     builder.append(now_ms, None, Some(value), &[]).expect("a small batch");
     builder.build().expect("a small batch")
 }
@@ -96,7 +96,7 @@ fn idle_producers_are_forgotten_as_configured() {
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
     let answer = produce(&mut client, TOPIC, BatchBuilder::new().producer(5_000_000, 0, 0), b"v");
     assert_eq!(answer.error_code, 0);
-    assert_eq!(known_producers(&mut client), 1, "by default one is kept for a day");
+    assert_eq!(known_producers(&mut client), 1, "the default expiration is one day");
     set_for_all_brokers(&mut client, "producer.id.expiration.ms", "1");
     let forgotten = eventually(|| (known_producers(&mut client) == 0).then_some(()));
     assert!(forgotten.is_some(), "the producer is still known");
@@ -210,7 +210,7 @@ fn groups_keep_to_their_limits() {
     assert_eq!(shown.map(|value| value.to_string()), Some("2000000".to_owned()));
 
     let taken = eventually(|| (commit(&mut client, "1234") == 0).then_some(()));
-    taken.expect("a commit with a short note");
+    taken.expect("a commit with short metadata");
     assert_eq!(commit(&mut client, "12345"), ErrorCode::OffsetMetadataTooLarge.code());
 
     for session_timeout_ms in [6_999, 20_001] {
@@ -267,7 +267,7 @@ fn limits_of_connections_that_were_changed_hold_after_a_restart() {
         let _first = Client::connect(&bootstrap);
         is_sent_away(&bootstrap).then_some(())
     });
-    assert!(sent_away.is_some(), "any number of connections is served");
+    assert!(sent_away.is_some(), "the connection limit is not enforced");
     broker.stop();
 }
 

@@ -41,7 +41,7 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
     let lines = copied(bootstrap);
     let mut numbers: Vec<usize> = lines.iter().map(|line| line.parse().unwrap()).collect();
     numbers.sort_unstable();
-    assert!(numbers.iter().copied().eq(0..count), "{} of {count} are there", numbers.len());
+    assert!(numbers.iter().copied().eq(0..count), "found {} of {count} records", numbers.len());
 }
 
 /// The group goes over from the classic protocol to the newer one and back meanwhile.

@@ -167,13 +167,13 @@ fn our_own_files_are_shown_verified_and_described() {
     use_broker(&broker.bootstrap(), "looked");
     let beside = verify(&node.data()).ok();
     assert!(beside.contains("is using the directory"), "{beside}");
-    assert!(beside.ends_with("No damage was found.\n"), "{beside}");
+    assert!(beside.ends_with("No corruption found.\n"), "{beside}");
     let info = barnabas(&["storage", "info", text(&node.data())]).ok();
     assert!(info.contains("in use by process"), "{info}");
     broker.stop();
 
     let said = verify(&node.data()).ok();
-    assert!(said.ends_with("No damage was found.\n"), "{said}");
+    assert!(said.ends_with("No corruption found.\n"), "{said}");
     assert!(!said.contains(" 0 sealed files"), "{said}");
     let folder = node.data().join("looked-0");
     assert!(verify(&folder).ok().contains("1 partitions"));
@@ -181,7 +181,7 @@ fn our_own_files_are_shown_verified_and_described() {
     assert!(batches > 10 && offsets > 10 && times > 3 && producers > 0);
 
     let info = barnabas(&["storage", "info", text(&node.data())]).ok();
-    for part in ["node id        1\n", "last stop      clean (broker epoch", "looked-0", "1200"] {
+    for part in ["node id        1\n", "last shutdown  clean (broker epoch", "looked-0", "1200"] {
         assert!(info.contains(part), "{part} is not in: {info}");
     }
     let json = barnabas(&["storage", "info", "--json", text(&node.data())]).ok();
@@ -264,13 +264,13 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     let (text, json) = info(&node);
     assert!(text.ok().contains("features       not read while the directory is in use\n"));
     assert!(json.ok().contains(r#""metadataVersion":null,"features":null"#));
-    assert!(state_of(&metadata) == before, "beside a running broker");
+    assert!(state_of(&metadata) == before, "files changed while the broker was running");
     broker.kill();
 
     let looked = || {
         let before = state_of(&node.data());
         let (text, json) = info(&node);
-        assert!(state_of(&node.data()) == before, "something was changed");
+        assert!(state_of(&node.data()) == before, "files changed");
         let (text, json) = (text.ok(), json.ok());
         assert!(
             text.contains(
@@ -293,9 +293,9 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     let (text, json) = info(&node);
     let (text, json) = (text.failed(), json.failed());
     assert!(text.contains("features       cannot be read\n"), "{text}");
-    assert!(text.contains(&format!("{} is damaged", checkpoint.display())), "{text}");
-    assert!(json.contains("is damaged"), "{json}");
-    assert!(state_of(&node.data()) == before, "something was changed");
+    assert!(text.contains(&format!("{} is corrupt", checkpoint.display())), "{text}");
+    assert!(json.contains("is corrupt"), "{json}");
+    assert!(state_of(&node.data()) == before, "files changed");
 }
 
 /// After `kill -9` the journal counts, and everything that looks at the files looks at it too.
@@ -320,12 +320,12 @@ fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
     // What the last commit wrote to a segment is lost, as after a power cut: it is in the journal.
     let (segment, position) = last_in_the_journal(&node.data());
     let whole = dump_records(&segment);
-    assert!(!whole.contains("fromJournal"), "the file holds all of it: {whole}");
+    assert!(!whole.contains("fromJournal"), "the segment must still be complete: {whole}");
     let end = position + 7;
     cut(&segment, end);
     let said = verify(&node.data()).ok();
-    assert!(said.contains("lack what it holds of them"), "{said}");
-    assert!(said.ends_with("No damage was found.\n"), "{said}");
+    assert!(said.contains("lack data that is in the journal"), "{said}");
+    assert!(said.ends_with("No corruption found.\n"), "{said}");
     let said = barnabas(&["storage", "repair", "--dry-run", text(&node.data())]).ok();
     assert_eq!(said, "nothing to repair\n");
     shown_with_the_journal(&segment, &whole, position);
@@ -334,9 +334,9 @@ fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
     node.start().stop();
     let said = dump_records(&segment);
     assert!(said.starts_with(&whole) && !said.contains("fromJournal"), "{said}");
-    assert!(verify(&node.data()).ok().ends_with("No damage was found.\n"));
+    assert!(verify(&node.data()).ok().ends_with("No corruption found.\n"));
     let said = barnabas(&["log", "dump", text(&journal)]).ok();
-    assert!(said.contains("nothing in it counts"), "{said}");
+    assert!(said.contains("its contents are obsolete"), "{said}");
 }
 
 /// The segment that the newest commit in the journal wrote to, and from where on.
@@ -361,7 +361,9 @@ fn dump_records(segment: &Path) -> String {
 /// All that `whole` has is shown; what lies behind `position` is marked, in both formats.
 fn shown_with_the_journal(segment: &Path, whole: &str, position: u64) {
     let said = dump_records(segment);
-    let is_remark = |line: &&str| line.starts_with("The next start takes from barnabas-journal");
+    let is_remark = |line: &&str| {
+        line.starts_with("The next startup restores the following from barnabas-journal")
+    };
     assert_eq!(said.lines().filter(is_remark).count(), 1, "{said}");
     let shown = said.lines().filter(|line| !is_remark(line));
     let unmarked = shown.map(|line| line.replace(" fromJournal: true", "") + "\n");
@@ -405,7 +407,7 @@ fn a_flipped_bit_in_each_kind_of_file_is_found() {
     for name in ["recovery-point-offset-checkpoint", "meta.properties"] {
         flip_and_verify(&node.data(), &node.data().join(name), 1);
     }
-    assert!(verify(&node.data()).success, "all is as it was");
+    assert!(verify(&node.data()).success, "all files are restored");
 }
 
 fn flip_and_verify(data: &Path, file: &Path, at: usize) {
@@ -414,13 +416,13 @@ fn flip_and_verify(data: &Path, file: &Path, at: usize) {
     bytes[at] ^= 2;
     std::fs::write(file, &bytes).unwrap();
     let found = verify(data).failed();
-    assert!(found.contains(&format!("Damaged: {}", file.display())), "{found}");
+    assert!(found.contains(&format!("Corrupt: {}", file.display())), "{found}");
     let json = barnabas(&["log", "verify", "--json", text(data)]).failed();
     assert!(json.contains(r#""kind":"damage""#), "{json}");
     if text(file).ends_with(".log") && at > 60 {
         let shown = barnabas(&["log", "dump", text(file)]).failed();
         assert!(shown.contains("isvalid: false"), "{shown}");
-        assert!(shown.contains("at position 0: damaged: the checksum does not fit"), "{shown}");
+        assert!(shown.contains("at position 0: corrupt: checksum mismatch"), "{shown}");
     }
     std::fs::write(file, &good).unwrap();
 }
@@ -438,7 +440,7 @@ fn kafkas_files_are_shown_and_verified() {
     let stopped = kafka.stop();
     let data = stopped.directory().join("data");
     let said = verify(&data).ok();
-    assert!(said.ends_with("No damage was found.\n"), "{said}");
+    assert!(said.ends_with("No corruption found.\n"), "{said}");
     assert!(!said.contains("Note: there is no .kafka_cleanshutdown"), "{said}");
     compare_with_kafkas_tool(&data.join("looked-0"));
 

@@ -28,7 +28,7 @@ fn is_written_by(program: &str, kept: &str) {
     let (made, kept) = (std::fs::read_to_string(made), std::fs::read_to_string(kept));
     let (made, kept) = (made.unwrap(), kept.unwrap());
     let differing = made.lines().zip(kept.lines()).find(|(made, kept)| made != kept);
-    assert_eq!(differing, None, "tests/java/{program} says how to write the file again");
+    assert_eq!(differing, None, "see tests/java/{program} for how to regenerate the file");
     assert_eq!(made.len(), kept.len());
 }
 

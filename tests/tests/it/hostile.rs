@@ -49,10 +49,10 @@ fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
         {
             return None;
         }
-        Err(error) => panic!("neither an answer nor a close: {error}"),
+        Err(error) => panic!("expected a response or a closed connection: {error}"),
     }
     let mut payload = vec![0; usize::try_from(i32::from_be_bytes(length)).expect("a length")];
-    stream.read_exact(&mut payload).expect("a whole answer");
+    stream.read_exact(&mut payload).expect("a complete response");
     Some(payload)
 }
 
@@ -60,14 +60,14 @@ fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
 fn serves(broker: &Barnabas) {
     let mut stream = connect(broker);
     stream.write_all(&frame(18, 0, &[])).expect("the broker reads");
-    let payload = answer(&mut stream).expect("an answer");
+    let payload = answer(&mut stream).expect("a response");
     assert_eq!(payload[..6], [0, 0, 0, 7, 0, 0], "correlation id 7, no error");
 }
 
 /// Resident memory of the broker in KiB.
 fn resident(broker: &mut Barnabas) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process().pid()))
-        .expect("it runs");
+        .expect("the broker is running");
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a VmRSS line");
     line.split_whitespace().nth(1).expect("a value").parse().expect("a number")
 }
@@ -115,7 +115,7 @@ fn unknown_apis_and_versions_close_the_connection() {
     let mut stream = connect(&broker);
     // From version 3 on the header ends with tagged fields, here none.
     stream.write_all(&frame(18, 99, &[0])).expect("the broker reads");
-    let payload = answer(&mut stream).expect("ApiVersions of any version is answered");
+    let payload = answer(&mut stream).expect("ApiVersions gets a response in every version");
     assert_eq!(payload[4..6], [0, 35], "UNSUPPORTED_VERSION in the encoding of version 0");
     serves(&broker);
     broker.stop();
@@ -204,10 +204,7 @@ fn a_client_that_never_reads_costs_bounded_memory() {
             Err(_) => break,
         }
     }
-    assert!(
-        sent < 256 * 1024 * 1024,
-        "the broker read everything although its answers were never read"
-    );
+    assert!(sent < 256 * 1024 * 1024, "the broker read all requests although no response was read");
     let grown = resident(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
     serves(&broker);

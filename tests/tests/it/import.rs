@@ -126,21 +126,21 @@ fn everything_moves_and_is_served() {
     assert!(offered.contains("barnabas storage import --dry-run"), "{offered}");
     let mut after = contents(&kafka);
     after.retain(|path, _| !path.ends_with(".lock"));
-    assert!(after == before, "the server changes nothing either, but for the lock");
+    assert!(after == before, "the server may create only the lock file");
 
     let imported = import(&properties, &[]).ok();
     assert!(imported.contains("Imported."), "{imported}");
     let ours = kafka.directory().join("data/__cluster_metadata-1");
     let mut after = contents(&kafka);
     after.retain(|path, _| !path.starts_with(&ours) && !path.ends_with(".lock"));
-    assert!(after == before, "nothing is there but our metadata");
+    assert!(after == before, "the import may add only Barnabas's metadata");
     assert!(ours.is_dir());
 
     let broker = node.start();
     same_lines(&moving("tell", &broker.bootstrap()), &filled.told);
     serves_on(&broker.bootstrap());
     // Kafka deletes from this topic by itself, and nobody does here.
-    wait_until("the states of share groups are compacted", || {
+    wait_until("the share group state topic is compacted", || {
         let resource = DescribeConfigsResource {
             resource_type: configs::TOPIC,
             resource_name: "__share_group_state".into(),
@@ -155,7 +155,7 @@ fn everything_moves_and_is_served() {
     let broker = node.start();
     let told = moving("tell", &broker.bootstrap());
     let appended = told.lines().filter(|line| line.contains("written by Barnabas")).count();
-    assert_eq!(appended, 2, "once in each isolation");
+    assert_eq!(appended, 2, "once per isolation level");
     broker.stop();
 }
 

@@ -70,7 +70,8 @@ fn a_transaction_is_seen_when_it_ends(address: &str, client: &mut Client) {
     assert_eq!(before["records"].as_array().unwrap().len(), 0, "{before}");
     assert_eq!(payer.end(client, 3, true), 0);
     let newest = format!("newest={}", before["after"].as_str().unwrap());
-    let seen = eventually(|| records(&newest)["records"].get(0).cloned()).expect("it is seen");
+    let seen =
+        eventually(|| records(&newest)["records"].get(0).cloned()).expect("the committed record");
     assert_eq!(seen["value"]["text"], "1 crown");
 }
 
@@ -172,19 +173,15 @@ fn only_own_pages_and_people_with_a_right_are_answered() {
     // Programs read every answer the same way.
     for (wrong, why) in [
         ("/api/topics?from=-1", "invalid digit"),
-        ("/api/group?group=none", "there is no group none"),
+        ("/api/group?group=none", "group none does not exist"),
         ("/api/brokers/99/configs", "broker 99"),
-        ("/api/nothing", "no such thing"),
+        ("/api/nothing", "unknown API path"),
     ] {
         let said = answer(&address, &format!("GET {wrong}"), "Host: localhost");
         assert!(said.contains(r#"{"error":""#) && said.contains(why), "{wrong}: {said}");
     }
     let create = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{\"name\":\"t\"}";
-    assert_eq!(
-        status("POST /api/topics", create),
-        403,
-        "nothing is changed unless somebody allows it"
-    );
+    assert_eq!(status("POST /api/topics", create), 403, "writes are disabled by default");
     broker.stop();
 }
 
@@ -228,7 +225,7 @@ fn a_secured_node_asks_who_is_there() {
 /// The status of the answer to a request with this line and these headers.
 fn status(address: &str, line: &str, more: &str) -> u16 {
     let answer = answer(address, line, more);
-    answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("an answer")
+    answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a response")
 }
 
 /// All of the answer.

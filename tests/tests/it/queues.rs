@@ -91,7 +91,7 @@ fn a_dead_letter_waits_for_its_topic_however_long_that_is_away() {
     cluster.stop(3);
     let _ = member.get(Acknowledge::Reject);
     let _ = member.fetch(Acknowledge::Accept);
-    let _ = cluster.broker(1).process().wait_for_line("Records wait for their dead letters");
+    let _ = cluster.broker(1).process().wait_for_line("Cannot write to the dead-letter topic");
     cluster.start_all();
     cluster.wait_until_whole();
     assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");

@@ -54,7 +54,7 @@ fn golden_batches_are_those_of_the_live_jars() {
     let kept = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
     let made = java("golden", None);
     let differing = made.lines().zip(kept.lines()).find(|(made, kept)| made != kept);
-    assert_eq!(differing, None, "tests/java/RecordBatches.java says how to write the file again");
+    assert_eq!(differing, None, "see tests/java/RecordBatches.java for how to regenerate the file");
     assert_eq!(made.len(), kept.len());
 }
 

@@ -25,7 +25,7 @@ fn produce(node: &Node, first: usize, count: usize) {
     for number in first..first + count {
         let value = format!("record-{number:02}");
         let record = BaseRecord::<(), _>::to(TOPIC).partition(0).payload(&value);
-        producer.send(record).expect("there is room in the queue");
+        producer.send(record).expect("space in the queue");
         producer.flush(PATIENCE).expect("an acknowledgement");
     }
 }
@@ -38,7 +38,8 @@ fn consume(node: &Node) -> Vec<String> {
         .set("enable.auto.commit", "false")
         .create()
         .expect("the consumer's configuration is valid");
-    let (_, end) = consumer.fetch_watermarks(TOPIC, 0, PATIENCE).expect("the partition has ends");
+    let (_, end) =
+        consumer.fetch_watermarks(TOPIC, 0, PATIENCE).expect("the partition's watermarks");
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(TOPIC, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&assignment).expect("an assignment");
@@ -85,7 +86,7 @@ fn damage_in_durable_records_is_repaired_by_hand() {
     assert_eq!(text(&sound.stdout), "nothing to repair\n");
 
     // The file ends in the middle of what was acknowledged.
-    let whole = std::fs::read(log(&node)).expect("the log is there");
+    let whole = std::fs::read(log(&node)).expect("the log exists");
     let size = whole.len() / 20;
     let damaged = &whole[..12 * size + size / 2];
     std::fs::write(log(&node), damaged).expect("the log is writable");
@@ -96,20 +97,20 @@ fn damage_in_durable_records_is_repaired_by_hand() {
     assert!(text(&refused.stderr).contains("Stop it first"), "{}", text(&refused.stderr));
     // The partition is offline, and nothing in it is touched; another topic is served.
     broker.stop();
-    assert_eq!(std::fs::read(log(&node)).expect("the log is there"), damaged);
+    assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);
 
     let dry = repair(&node, &["--dry-run"]);
     let said = text(&dry.stdout);
     assert_eq!(dry.status.code(), Some(1), "{said}");
-    assert!(said.starts_with(&format!("{TOPIC}-0: would cut at offset 12: ")), "{said}");
+    assert!(said.starts_with(&format!("{TOPIC}-0: would truncate at offset 12: ")), "{said}");
     assert!(said.contains("offsets 12 to 19 are lost"), "{said}");
-    assert_eq!(std::fs::read(log(&node)).expect("the log is there"), damaged);
+    assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);
 
     let done = repair(&node, &[]);
     assert!(done.status.success(), "{} {}", text(&done.stdout), text(&done.stderr));
     let kept = log(&node).with_extension(format!("log.cut-{}", 12 * size));
     assert!(text(&done.stdout).contains(&format!("kept {}", kept.display())));
-    assert_eq!(std::fs::read(kept).expect("it is kept"), damaged[12 * size..]);
+    assert_eq!(std::fs::read(kept).expect("the truncated bytes are saved"), damaged[12 * size..]);
 
     let broker = node.start();
     assert_eq!(consume(&node), records(12));
@@ -124,7 +125,7 @@ fn a_torn_write_is_cut_by_the_start_and_kept() {
     let broker = node.start();
     produce(&node, 0, 5);
     broker.kill();
-    let mut bytes = std::fs::read(log(&node)).expect("the log is there");
+    let mut bytes = std::fs::read(log(&node)).expect("the log exists");
     let end = bytes.len();
     let torn = bytes[..end / 5 * 2 / 3].to_vec();
     bytes.extend_from_slice(&torn);
@@ -136,5 +137,5 @@ fn a_torn_write_is_cut_by_the_start_and_kept() {
     assert_eq!(consume(&node), records(7));
     broker.stop();
     let kept = log(&node).with_extension(format!("log.cut-{end}"));
-    assert_eq!(std::fs::read(kept).expect("it is kept"), torn);
+    assert_eq!(std::fs::read(kept).expect("the truncated bytes are saved"), torn);
 }

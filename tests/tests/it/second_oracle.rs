@@ -10,7 +10,7 @@
 //! loses record headers with equal keys. So it is never near a socket.
 
 mod generate;
-#[allow(dead_code, unreachable_pub, reason = "the generator of protocol-codec needs more of it")]
+#[allow(dead_code, unreachable_pub, reason = "only the generator of protocol-codec uses all of it")]
 #[path = "../../../protocol-codec/build/model.rs"]
 mod model;
 #[allow(unreachable_pub, reason = "it is a part of a build script")]

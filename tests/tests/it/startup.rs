@@ -21,7 +21,7 @@ fn refused(node: &Node, words: &[&str]) {
     for word in words {
         assert!(said.contains(word), "{word:?} is not in: {said}");
     }
-    assert!(said.trim().lines().count() <= 3, "one clear sentence, not: {said}");
+    assert!(said.trim().lines().count() <= 3, "expected a short message, found: {said}");
 }
 
 #[test]
@@ -32,7 +32,10 @@ fn the_log_says_what_scripts_look_for() {
         let _ = broker.process().wait_for_line(phrase);
     }
     let ready = broker.process().wait_for_line("Ready in");
-    assert!(ready.contains(&node.bootstrap()), "the last line says where it listens: {ready}");
+    assert!(
+        ready.contains(&node.bootstrap()),
+        "the last line must contain the listener address: {ready}"
+    );
     broker.stop();
 }
 
@@ -85,7 +88,7 @@ fn refusals_are_json_where_the_log_is() {
         assert_eq!(broker.process().wait_for_end().code(), Some(1));
         let said = broker.process().output();
         assert!(said.trim().lines().all(|line| line.starts_with("{\"timestamp\":")), "{said}");
-        let last = said.trim().lines().last().expect("it says why");
+        let last = said.trim().lines().last().expect("an error line");
         assert!(last.contains("\"level\":\"ERROR\"") && last.contains(word), "{last}");
     }
 }
@@ -116,7 +119,7 @@ fn a_foreign_directory_is_not_formatted() {
         .expect("the temporary directory is writable");
     refused(&node, &[&node.data().display().to_string()]);
     assert_eq!(
-        std::fs::read_to_string(node.data().join("precious.txt")).expect("still there"),
+        std::fs::read_to_string(node.data().join("precious.txt")).expect("the file still exists"),
         "mine"
     );
 }
@@ -126,11 +129,11 @@ fn a_controlled_stop_leaves_the_marker_and_frees_the_port() {
     let node = Node::new();
     node.start().stop();
     assert!(node.data().join(".kafka_cleanshutdown").is_file());
-    assert!(TcpStream::connect(node.bootstrap()).is_err(), "nobody listens after the stop");
+    assert!(TcpStream::connect(node.bootstrap()).is_err(), "the port is still open after shutdown");
     let broker = node.start();
     assert!(
         !node.data().join(".kafka_cleanshutdown").exists(),
-        "the marker goes before the first append"
+        "the marker must be removed before the first append"
     );
     broker.stop();
 }
@@ -163,7 +166,7 @@ fn health_answers_for_scripts() {
         let mut command = Command::new(barnabas_binary());
         output_of(command.args(["health", "--bootstrap", &node.bootstrap()]), "")
     };
-    assert!(!health().success, "nobody is there yet");
+    assert!(!health().success, "the broker has not started yet");
     let broker = node.start();
     let _ = health().ok();
     broker.stop();
@@ -186,9 +189,9 @@ fn metrics_are_served_when_asked_for() {
     let get = |path: &str| {
         let mut stream = TcpStream::connect(&address).expect("the listener is open");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-            .expect("it reads");
+            .expect("the broker reads");
         let mut said = String::new();
-        stream.read_to_string(&mut said).expect("an answer");
+        stream.read_to_string(&mut said).expect("a response");
         said
     };
     assert!(get("/elsewhere").starts_with("HTTP/1.1 404"));

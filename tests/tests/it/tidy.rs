@@ -100,7 +100,7 @@ fn code_that_decides_does_nothing_else() {
         word.filter(|_| pure).map(|word| format!("{path}: {word}"))
     };
     complain(
-        "pure code names the outside world",
+        "pure code uses I/O, a clock or randomness",
         &sources().iter().filter_map(impure).collect::<Vec<_>>(),
     );
 }
@@ -114,7 +114,11 @@ fn crate_arrows_point_one_way() {
             let used = dependencies.lines().any(|line| {
                 line.split(['.', ' ', '=']).next().is_some_and(|dependency| dependency == *later)
             });
-            assert!(!used, "{name} must not depend on {later}: arrows go {}", CRATES.join(" <- "));
+            assert!(
+                !used,
+                "{name} must not depend on {later}: the order is {}",
+                CRATES.join(" <- ")
+            );
         }
     }
 }
@@ -147,7 +151,7 @@ fn arrows_between_rooms_point_one_way() {
             }
         }
     }
-    complain(&format!("arrows go {}", ROOMS.join(" <- ")), &offenders);
+    complain(&format!("the layer order is {}", ROOMS.join(" <- ")), &offenders);
 }
 
 /// What parses bytes of strangers must not be able to panic: the compiler holds the rule, this test
@@ -194,7 +198,7 @@ fn what_the_pages_point_at_is_there() {
         }
     }
     assert!(seen > 50, "only {seen} were found");
-    complain("pages point at what is not there", &lost);
+    complain("broken links in the documentation", &lost);
 }
 
 /// A newcomer finds an API's fields, its answer and its test by its name.

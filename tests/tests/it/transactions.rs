@@ -162,7 +162,7 @@ fn lay_in(from: &Path, to: &Path, with_indexes: bool) {
     for entry in fs::read_dir(to).expect("a partition") {
         let path = entry.expect("an entry").path();
         if !path.ends_with("partition.metadata") {
-            fs::remove_file(path).expect("a file of ours");
+            fs::remove_file(path).expect("the file is removable");
         }
     }
     for entry in fs::read_dir(from).expect("a partition") {
@@ -170,7 +170,7 @@ fn lay_in(from: &Path, to: &Path, with_indexes: bool) {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
         let is_index = name.ends_with("index");
         if name != "partition.metadata" && (with_indexes || !is_index) {
-            fs::copy(&path, to.join(name)).expect("there is space");
+            fs::copy(&path, to.join(name)).expect("the copy succeeds");
         }
     }
 }

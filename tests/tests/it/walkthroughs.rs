@@ -31,7 +31,7 @@ fn goes_as_told(page: &str) {
     let shown = blocks(&page, "text");
     assert!(!shown.is_empty());
     for text in shown {
-        assert!(said.contains(&text), "not said:\n{text}but:\n{said}");
+        assert!(said.contains(&text), "expected output:\n{text}actual output:\n{said}");
     }
     broker.stop();
 }

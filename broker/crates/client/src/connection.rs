@@ -39,17 +39,17 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum End {
-    #[error("nobody needs it any more")]
+    #[error("the client was dropped")]
     Unused,
-    #[error("the peer closed it")]
+    #[error("closed by the peer")]
     Closed,
-    #[error("no answer for {} ms", .0.as_millis())]
+    #[error("no response within {} ms", .0.as_millis())]
     Silent(Duration),
-    #[error("an answer to another request came")]
+    #[error("received a response with an unexpected correlation ID")]
     OutOfOrder,
-    #[error("it does not let this node in any more: {0}")]
+    #[error("re-authentication failed: {0}")]
     NotLetIn(String),
-    #[error("it speaks {0}, not Kafka's protocol")]
+    #[error("the peer uses {0}, not the Kafka protocol")]
     Foreign(&'static str),
     #[error(transparent)]
     Frame(#[from] FrameError),
@@ -101,7 +101,7 @@ impl Connection {
         let Some(identity) = self.identity.load_full() else { return Ok(()) };
         let client_id = self.client_id.clone();
         let login = timeout(LOGIN_TIME, login::log_in(self, &identity, &client_id)).await;
-        let late = |_| format!("no answer to a login within {} s", LOGIN_TIME.as_secs());
+        let late = |_| format!("authentication timed out after {} s", LOGIN_TIME.as_secs());
         let lifetime = login.map_err(late)?.map_err(|error| error.to_string())?;
         self.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(RENEWED_AFTER));
         Ok(())
@@ -117,7 +117,9 @@ impl Connection {
     pub(super) fn abandon(&self) {
         if let Err(error) = SockRef::from(self.transport.socket()).set_linger(Some(Duration::ZERO))
         {
-            tracing::warn!("A connection that was given up may still deliver requests: {error}");
+            tracing::warn!(
+                "Failed to reset an abandoned connection, so it may still deliver requests: {error}"
+            );
         }
     }
 

@@ -345,7 +345,7 @@ impl Consumer {
             Ok(other) if self.topic.is_replaced_by(&other) => {
                 let name = &self.topic.name;
                 let message = format!(
-                    "topic {name} was deleted, and made anew: who wants to read the new one begins again"
+                    "topic {name} was deleted and recreated: restart the consumer to read the new topic"
                 );
                 let code = ErrorCode::UnknownTopicId;
                 return Err(ClusterError::Refused { code, message: Some(message) });

@@ -136,14 +136,14 @@ pub enum ClientError {
     #[error("cannot reach {peer}: {why}")]
     Unreachable { peer: Address, why: Arc<str> },
     /// It was not sent: too many others wait.
-    #[error("{0} does not keep up with its requests")]
+    #[error("too many requests are queued for {0}")]
     Busy(Address),
     /// It was sent and may have been acted on.
-    #[error("the connection to {peer} ended before the answer: {why}")]
+    #[error("the connection to {peer} closed before the response: {why}")]
     Disconnected { peer: Address, why: Arc<str> },
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
-    #[error("the answer cannot be read: {0}")]
+    #[error("the response cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
 }
 
@@ -263,7 +263,7 @@ impl Client {
     /// The task that keeps the connection ends only with the runtime.
     fn gone(&self) -> ClientError {
         let peer = self.shared.address.clone();
-        ClientError::Unreachable { peer, why: "this node stops".into() }
+        ClientError::Unreachable { peer, why: "this node is shutting down".into() }
     }
 }
 
@@ -275,7 +275,7 @@ impl<R: Request> Pending<R> {
     }
 
     async fn bytes(self) -> Result<Bytes, ClientError> {
-        let why = || "this node stops".into();
+        let why = || "this node is shutting down".into();
         let ended = |_| Err(ClientError::Disconnected { peer: self.address, why: why() });
         self.answer.await.unwrap_or_else(ended)
     }

@@ -98,7 +98,7 @@ async fn connect(
         Before::Connection => began,
     };
     let mut is_lost = false;
-    let mut why: Arc<str> = "no answer yet".into();
+    let mut why: Arc<str> = "no response yet".into();
     let mut limit = config.connect_timeout.initial;
     let attempt = attempt_after(pause, limit, address, config);
     tokio::pin!(attempt);
@@ -107,7 +107,7 @@ async fn connect(
             attempted = &mut attempt => match attempted {
                 Ok(connection) => {
                     if is_lost {
-                        tracing::info!("{address} is reached");
+                        tracing::info!("{address} is reachable again");
                     }
                     return Some(connection);
                 }
@@ -214,7 +214,7 @@ async fn reach_one_of(
 ) -> Result<TcpStream, Failure> {
     let mut addresses = addresses.peekable();
     let mut attempts = JoinSet::new();
-    let mut failure = Failure::Other("the name has no address".to_owned());
+    let mut failure = Failure::Other("the host name resolves to no address".to_owned());
     loop {
         if let Some(address) = addresses.next() {
             attempts.spawn(open_socket(address, receive_buffer_bytes));

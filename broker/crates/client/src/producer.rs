@@ -164,7 +164,7 @@ impl Producer {
             let answer = cluster.ask(To::Any, &request).await?;
             // One topic that a user may write to gives him this right too.
             let is_reader = answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
-            let why = is_reader.then_some("you have no right to write to any topic");
+            let why = is_reader.then_some("not authorized to write to any topic");
             check(answer.error_code, why)?;
             Ok(Identity { id: answer.producer_id, epoch: answer.producer_epoch })
         };

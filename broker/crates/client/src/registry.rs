@@ -193,8 +193,7 @@ impl Registry {
     /// It does not fit, or nobody knows the schema.
     pub fn encode(&mut self, by: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
         let SchemaRef { id, message } = by;
-        let parse =
-            || serde_json::from_str(json).map_err(|error| format!("it is no JSON: {error}"));
+        let parse = || serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"));
         let budget = Budget::new(self.value_bytes_max);
         let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
@@ -319,13 +318,13 @@ impl Server {
     }
 
     fn ask(&self, path: &str) -> Result<Answer, String> {
-        self.find(path)?.ok_or_else(|| format!("{} has no {path}", self.url))
+        self.find(path)?.ok_or_else(|| format!("{} returned 404 for {path}", self.url))
     }
 
     /// None: there is nothing of that name.
     fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
         let url = format!("{}/{path}", self.url);
-        let why = |error: &dyn fmt::Display| format!("{url} says nothing useful: {error}");
+        let why = |error: &dyn fmt::Display| format!("the request to {url} failed: {error}");
         let mut request = self.agent.as_ref().map_err(Clone::clone)?.get(&url);
         if let Some(authorization) = &self.authorization {
             request = request.header("Authorization", authorization);
@@ -363,7 +362,7 @@ impl TryFrom<Value> for SchemaRef {
             }
             other => (other.as_u64().and_then(|id| u32::try_from(id).ok()), None),
         };
-        let id = id.ok_or_else(|| format!("{said} is no id of a schema"))?;
+        let id = id.ok_or_else(|| format!("{said} is not a valid schema ID"))?;
         Ok(Self { id, message: message.map(str::to_owned) })
     }
 }
@@ -388,9 +387,9 @@ fn shorten(error: &str) -> String {
 
 /// The text as it stands, if it is JSON, on one line.
 fn json(body: &[u8]) -> Result<String, &'static str> {
-    let text = std::str::from_utf8(body).map_err(|_| "the value is no text")?;
+    let text = std::str::from_utf8(body).map_err(|_| "the value is not valid UTF-8")?;
     let parsed: Result<serde::de::IgnoredAny, _> = serde_json::from_str(text);
-    parsed.map_err(|_| "the value is no JSON")?;
+    parsed.map_err(|_| "the value is not valid JSON")?;
     // Within strings there are none.
     Ok(text.trim().replace(['\n', '\r'], " "))
 }

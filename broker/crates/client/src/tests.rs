@@ -79,7 +79,11 @@ async fn a_peer_that_is_gone_is_lost_and_found_again() {
     answer_to(&mut stream, &request).await;
     pending.answer().await.unwrap();
     drop(client);
-    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "it ends with its last client");
+    assert_eq!(
+        stream.read(&mut [0]).await.unwrap(),
+        0,
+        "dropping the last client closes the connection"
+    );
 }
 
 #[tokio::test]

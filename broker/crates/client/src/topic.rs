@@ -66,10 +66,10 @@ impl Topic {
         let message = match ErrorCode::from_code(code) {
             Some(ErrorCode::UnknownTopicOrPartition) => Some(format!("there is no topic {name}")),
             Some(ErrorCode::TopicAuthorizationFailed) => {
-                Some(format!("you have no right to use topic {name}"))
+                Some(format!("not authorized to access topic {name}"))
             }
             Some(ErrorCode::InvalidTopicException) => Some(format!(
-                "{name} is no name of a topic; those have letters, digits, dots, _ and -, at most 249"
+                "invalid topic name {name}: use at most 249 letters, digits, dots, _ and -"
             )),
             _ => None,
         };

@@ -28,7 +28,7 @@ impl FromStr for Address {
         if let Some((scheme, rest)) = text.split_once("://") {
             return Err(format!("{text} is a URL; write {rest}, without {scheme}://"));
         }
-        let malformed = || format!("{text} is no HOST:PORT");
+        let malformed = || format!("{text} is not a valid HOST:PORT");
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
                 (host, port.parse().map_err(|_| malformed())?)

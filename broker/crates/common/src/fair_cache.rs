@@ -205,7 +205,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
         out.gauge("barnabas_cache_bytes", help, labels, self.bytes.total() as f64);
         let help = "Entries that were evicted from a full cache although they were not idle.";
         out.counter("barnabas_cache_evictions_total", help, labels, self.evictions);
-        let help = "Requests for room that a full cache rejected.";
+        let help = "Requests for space that a full cache rejected.";
         out.counter("barnabas_cache_rejections_total", help, labels, self.rejections);
     }
 

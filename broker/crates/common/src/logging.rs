@@ -53,12 +53,13 @@ const LEVELS: [(&str, &str); 6] = [
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
     #[error(
-        "barnabas.log.level={level} is not valid: allowed is a level, or levels by module such as info,broker::group=debug"
+        "barnabas.log.level={level} is not valid: expected a level, or levels per module such as \
+         info,broker::group=debug"
     )]
     Level { level: String },
-    #[error("cannot start a thread for log lines: {0}")]
+    #[error("cannot start the logging thread: {0}")]
     Thread(io::Error),
-    #[error("logging is set up already")]
+    #[error("logging is already initialized")]
     Again,
 }
 
@@ -125,7 +126,7 @@ pub fn complain_in_json(sentence: &str) {
 }
 
 /// Prints a line on stdout, for those who wait for it there (containers, test harnesses).
-#[allow(clippy::print_stdout, reason = "the ready lines are waited for on stdout")]
+#[allow(clippy::print_stdout, reason = "scripts wait for the readiness lines on stdout")]
 pub fn announce(line: &str) {
     use std::io::Write as _;
     let mut stdout = io::stdout().lock();
@@ -188,7 +189,7 @@ impl LogLevels {
         }
         let filter = EnvFilter::new(aliases::expand(&state.filter()));
         if let Some(Err(error)) = state.reload.as_ref().map(|handle| handle.reload(filter)) {
-            tracing::error!(%error, "the log levels could not be changed");
+            tracing::error!(%error, "Failed to change the log levels");
         }
         Ok(())
     }

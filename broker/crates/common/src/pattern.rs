@@ -38,7 +38,7 @@ pub struct Pattern(Regex);
 pub enum PatternError {
     #[error(transparent)]
     Invalid(#[from] regex::Error),
-    #[error("more than {WIDE_CLASSES_MAX} classes beyond ASCII where case is ignored")]
+    #[error("a case-insensitive expression may have at most {WIDE_CLASSES_MAX} non-ASCII classes")]
     TooWide,
     #[error("the expression has {0} bytes, and the limit is {MAX_STRING_LENGTH}")]
     TooLong(usize),

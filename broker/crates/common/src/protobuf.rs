@@ -29,12 +29,12 @@ fn next<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Value<'a>), &'static str> {
         1 => Value::Number(u64::from_le_bytes(array(bytes)?)),
         2 => {
             let length = usize::try_from(varint(bytes)?).map_err(|_| "a length is too large")?;
-            let (taken, rest) = bytes.split_at_checked(length).ok_or("it ends too early")?;
+            let (taken, rest) = bytes.split_at_checked(length).ok_or("unexpected end of data")?;
             *bytes = rest;
             Value::Bytes(taken)
         }
         5 => Value::Number(u32::from_le_bytes(array(bytes)?).into()),
-        _ => return Err("a field of no known type"),
+        _ => return Err("unknown wire type"),
     };
     Ok((tag >> 3, value))
 }
@@ -48,11 +48,11 @@ pub fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
             return Ok(number);
         }
     }
-    Err("a number does not end")
+    Err("a varint is too long")
 }
 
 pub fn array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], &'static str> {
-    let (taken, rest) = bytes.split_first_chunk().ok_or("it ends too early")?;
+    let (taken, rest) = bytes.split_first_chunk().ok_or("unexpected end of data")?;
     *bytes = rest;
     Ok(*taken)
 }

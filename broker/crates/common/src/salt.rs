@@ -9,7 +9,7 @@ const BITS_IN_FIRST_BYTE: u8 = 0b11;
 pub fn random() -> String {
     let mut bytes = [0; 17];
     // It fails only where the system has no randomness, and there no TLS and no id could be made either.
-    assert!(rand::fill(&mut bytes).is_ok(), "the system gives no random bytes");
+    assert!(rand::fill(&mut bytes).is_ok(), "the OS random number generator failed");
     text(bytes)
 }
 

@@ -19,9 +19,9 @@ pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
     let is_elsewhere = quorum.iter().any(|node| !is_loopback(&node.address.host));
     if let Some(endpoint) = inter_broker.filter(|one| is_elsewhere && is_loopback(&one.host)) {
         advice.push(format!(
-            "advertised.listeners: {endpoint} is where other brokers look for this one, and on another \
-             machine that is they themselves. Advertise a name that they can reach, or name another \
-             listener in inter.broker.listener.name"
+            "advertised.listeners: {endpoint} is a loopback address, so brokers on other machines \
+             cannot reach this one. Advertise a host name that they can reach, or set \
+             inter.broker.listener.name to another listener"
         ));
     }
     advice
@@ -58,7 +58,7 @@ mod tests {
             (&[VOTERS, "offsets.topic.replication.factor=1"], "consumer groups"),
             (&[VOTERS, "transaction.state.log.replication.factor=2"], "transactions"),
             (&[VOTERS, "share.coordinator.state.topic.replication.factor=1"], "share groups"),
-            (&[VOTERS, LOCAL], "PLAINTEXT://localhost:9092 is where other brokers look"),
+            (&[VOTERS, LOCAL], "PLAINTEXT://localhost:9092 is a loopback address"),
             (&[HERE, LOCAL], ""),
         ] {
             let warnings = warnings(more);

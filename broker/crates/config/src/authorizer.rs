@@ -45,7 +45,7 @@ pub(super) fn build(
             if let Some(setting) = layers.given(key) {
                 let origin = &setting.origin;
                 warnings.push(format!(
-                    "{origin}: {key} has no effect without {AUTHORIZER}: everybody may do everything"
+                    "{origin}: {key} has no effect without {AUTHORIZER}: all clients are allowed all operations"
                 ));
             }
         }
@@ -53,13 +53,13 @@ pub(super) fn build(
     }
     if FORMER_CLASS_NAMES.contains(&class) {
         let why = format!(
-            "Kafka 4 dropped it with ZooKeeper; use {CLASS_NAME}, which reads the same ACLs"
+            "Kafka 4 removed this authorizer along with ZooKeeper; use {CLASS_NAME}, which reads the same ACLs"
         );
         return Err(ConfigError::refused(AUTHORIZER, given, why));
     }
     if class != CLASS_NAME {
         let why =
-            format!("Java classes cannot run here; the authorizer that is there is {CLASS_NAME}");
+            format!("Java classes cannot be loaded; the only supported authorizer is {CLASS_NAME}");
         return Err(ConfigError::refused(AUTHORIZER, given, why));
     }
     let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
@@ -76,8 +76,9 @@ fn super_users(
 ) -> Result<HashSet<Principal>, ConfigError> {
     let setting = layers.given(SUPER_USERS);
     let refused = |text| {
-        let why =
-            format!("{text:?} is no principal; give them as User:alice, separated by semicolons");
+        let why = format!(
+            "{text:?} is not a valid principal; use the form User:alice and separate principals with semicolons"
+        );
         ConfigError::refused(SUPER_USERS, setting, why)
     };
     let listed = setting.map_or("", |setting| &setting.value);
@@ -87,7 +88,9 @@ fn super_users(
     let are_two =
         |user: &&Principal| user.name.split(',').any(|part| part.trim().starts_with("User:"));
     if let Some(two) = users.iter().find(are_two) {
-        warnings.push(format!("{SUPER_USERS}: {two} is one user; separate several by semicolons"));
+        warnings.push(format!(
+            "{SUPER_USERS}: {two} is treated as one user; separate multiple users with semicolons"
+        ));
     }
     Ok(users)
 }

@@ -43,8 +43,7 @@ fn protects(
     if !key.is_unsupported_protection(&value.to_string()) {
         return Ok(());
     }
-    let why = "this protects something and is not there yet, so the broker does not start with it; \
-               remove the setting to run without that protection";
+    let why = "this security feature is not implemented yet; remove the config to start the broker without it";
     Err(ConfigError::refused(name, Some(setting), why))
 }
 
@@ -57,16 +56,19 @@ fn unknown(name: &str, setting: &Setting) -> String {
     let candidates = table::keys(Scope::Broker).map(|key| key.name);
     match hint::nearest(name, candidates) {
         Some(meant) => format!("{origin}: {name} is unknown; did you mean {meant}?"),
-        None if name.starts_with(OWN_PREFIX) => format!("{origin}: {name} is unknown here"),
+        None if name.starts_with(OWN_PREFIX) => {
+            format!("{origin}: {name} is unknown in this version")
+        }
         None => format!("{origin}: {name} is unknown"),
     }
 }
 
 /// Why a well-known name is no key: Kafka dropped it, or it belongs to something else.
 fn no_key_of_ours(name: &str) -> Option<&'static str> {
-    const ZOOKEEPER: &str = "Kafka 4 dropped it with ZooKeeper";
-    const DROPPED: &str = "Kafka 4 dropped it";
-    const FILE_NAMES: &str = "it counts only as a variable, beside a listener that speaks TLS";
+    const ZOOKEEPER: &str = "Kafka 4 removed it along with ZooKeeper";
+    const DROPPED: &str = "Kafka 4 removed it";
+    const FILE_NAMES: &str =
+        "it applies only as an environment variable, and only if a listener uses TLS";
     match name {
         "broker.id.generation.enable"
         | "reserved.broker.max.id"
@@ -89,7 +91,7 @@ fn no_key_of_ours(name: &str) -> Option<&'static str> {
             Some(ZOOKEEPER)
         }
         _ if name.starts_with("rsm.config.") || name.starts_with("rlmm.config.") => {
-            Some("tiered storage is not there yet")
+            Some("tiered storage is not implemented yet")
         }
         _ => None,
     }
@@ -186,7 +188,11 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
     let setting = layers.given(KEY);
     let overrides = per_ip_overrides(setting.map_or("", |setting| &setting.value));
     let Some(overrides) = overrides else {
-        return Err(ConfigError::refused(KEY, setting, "give it as host:limit,host:limit"));
+        return Err(ConfigError::refused(
+            KEY,
+            setting,
+            "expected the format host:limit,host:limit",
+        ));
     };
     if number(layers, "max.connections.per.ip")? == Some(0) && overrides.is_empty() {
         let why = format!("can be set to zero only if {KEY} is set");
@@ -210,10 +216,6 @@ pub(super) fn node_id(layers: &Layers) -> Result<i32, ConfigError> {
         (None, None) => 1,
     };
     i32::try_from(id).ok().filter(|id| *id >= 0).ok_or_else(|| {
-        ConfigError::refused(
-            "broker.id",
-            old_given,
-            "allowed is a whole number from 0 to 2147483647",
-        )
+        ConfigError::refused("broker.id", old_given, "expected an integer from 0 to 2147483647")
     })
 }

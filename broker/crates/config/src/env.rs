@@ -81,7 +81,7 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
         } else if name == "KAFKA_LOG4J_ROOT_LOGLEVEL" {
             match log_level(value) {
                 Some(level) => found.set("barnabas.log.level", level, name),
-                None => found.notes.push(format!("{name}={value} is no level of log4j: ignored")),
+                None => found.notes.push(format!("{name}={value} is not a log4j level: ignored")),
             }
         } else if is_service_link(name, value) {
             found.notes.push(format!("{name} is a Kubernetes service variable: ignored"));

@@ -16,9 +16,9 @@ pub enum ConfigError {
     Utf16 { path: PathBuf },
     #[error("{}, {source}", path.display())]
     Syntax { path: PathBuf, source: MalformedEscape },
-    #[error("--override {given}: give it as key=value")]
+    #[error("--override {given}: expected key=value")]
     Override { given: String },
-    #[error("{at}{name}={shown} is not valid: allowed is {allowed}")]
+    #[error("{at}{name}={shown} is not valid: expected {allowed}")]
     Value { at: Place, name: String, shown: String, allowed: String },
     /// Settings that contradict each other, or that this release cannot honour.
     #[error("{at}{sentence}")]

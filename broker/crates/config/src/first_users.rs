@@ -12,7 +12,7 @@ use broker_common::scram::{ScramKeys, ScramMechanism};
 use controller::image::security::ScramCredential;
 
 /// What to write instead of something else.
-const FORM: &str = "users are written as SCRAM-SHA-512=[name=admin,password=...]";
+const FORM: &str = "expected users of the form SCRAM-SHA-512=[name=admin,password=...]";
 
 /// What the cluster takes. A user gets the fewest unless he asks for more.
 const ITERATIONS: RangeInclusive<u32> =
@@ -45,7 +45,8 @@ pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=').ok_or(FORM)?;
         let mechanism = ScramMechanism::from_name(name).ok_or(FORM)?;
-        let settings = after.strip_prefix('[').ok_or_else(|| format!("{name}= wants a [ next"))?;
+        let settings =
+            after.strip_prefix('[').ok_or_else(|| format!("expected [ after {name}="))?;
         // A password may hold brackets: the end is where another user begins, or nothing.
         let mut ends = settings.match_indices(']').map(|(at, _)| settings.split_at(at));
         let (settings, next) = ends
@@ -64,10 +65,12 @@ impl FirstUser {
     fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, String> {
         let (mut name, mut password, mut salted) = (None, None, None);
         let (mut salt, mut iterations) = (None, *ITERATIONS.start());
-        let bytes =
-            |key, text| BASE64_STANDARD.decode(text).map_err(|_| format!("{key} is no base64"));
+        let bytes = |key, text| {
+            BASE64_STANDARD.decode(text).map_err(|_| format!("{key} is not valid base64"))
+        };
         for setting in settings.split(',') {
-            let (key, value) = setting.split_once('=').ok_or("a setting has no =")?;
+            let (key, value) =
+                setting.split_once('=').ok_or("expected key=value inside the brackets")?;
             let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
             let value = unquoted.unwrap_or(value);
             match key.trim() {
@@ -80,14 +83,18 @@ impl FirstUser {
                 "iterations" => {
                     let given = value.parse().ok();
                     iterations = given.filter(|n| ITERATIONS.contains(n)).ok_or_else(|| {
-                        format!("iterations are {} to {}", ITERATIONS.start(), ITERATIONS.end())
+                        format!(
+                            "iterations must be from {} to {}",
+                            ITERATIONS.start(),
+                            ITERATIONS.end()
+                        )
                     })?;
                 }
                 // What it is may be the rest of a password that holds a comma.
                 _ => {
                     return Err(
-                        "only name, password, salt, iterations and saltedpassword are known; \
-                                 a password cannot hold a comma here"
+                        "only name, password, salt, iterations and saltedpassword are allowed; a \
+                         password cannot contain a comma here"
                             .to_owned(),
                     );
                 }
@@ -96,7 +103,9 @@ impl FirstUser {
         let name = name.filter(|name| !name.is_empty()).ok_or("a user has no name=")?;
         let secret = password.or(salted).ok_or_else(|| format!("{name} has no password="))?;
         if secret.is_empty() {
-            return Err(format!("the password of {name} is empty: everybody would get in by it"));
+            return Err(format!(
+                "the password of {name} is empty, which would let any client authenticate"
+            ));
         }
         if matches!(secret, Secret::Salted(_)) && salt.is_none() {
             return Err(format!("the saltedpassword of {name} needs its salt"));
@@ -192,17 +201,17 @@ mod tests {
         for (text, part) in [
             ("alice:hush", "SCRAM-SHA-512=["),
             ("PLAIN=[name=a,password=hush]", "SCRAM-SHA-512=["),
-            ("SCRAM-SHA-256=name=a,password=hush", "wants a ["),
+            ("SCRAM-SHA-256=name=a,password=hush", "expected [ after"),
             ("SCRAM-SHA-256=[name=a,password=hush", "not closed"),
             ("SCRAM-SHA-256=[name=a]", "a has no password="),
             ("SCRAM-SHA-256=[name=a,password=]", "the password of a is empty"),
             ("SCRAM-SHA-256=[name=a,password=\"\"]", "the password of a is empty"),
             ("SCRAM-SHA-256=[name=a,saltedpassword=,salt=AAEC]", "the password of a is empty"),
             ("SCRAM-SHA-256=[password=hush]", "no name="),
-            ("SCRAM-SHA-256=[name=a,password=hu,sh=x]", "cannot hold a comma"),
+            ("SCRAM-SHA-256=[name=a,password=hu,sh=x]", "cannot contain a comma"),
             ("SCRAM-SHA-256=[name=a,password=hush,iterations=4095]", "4096 to 16384"),
             ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "needs its salt"),
-            ("SCRAM-SHA-256=[name=a,password=hush,salt=!]", "salt is no base64"),
+            ("SCRAM-SHA-256=[name=a,password=hush,salt=!]", "salt is not valid base64"),
         ] {
             let said = parse(text).unwrap_err();
             assert!(said.contains(part), "{text}: {said}");

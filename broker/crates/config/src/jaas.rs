@@ -35,31 +35,31 @@ const FORBIDDEN: [&str; 2] = [
 /// Why JAAS settings cannot be read. What is shown of it is never part of a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
-    #[error("there is no login module")]
+    #[error("no login module is specified")]
     NoModule,
-    #[error("there are {0} login modules, and may be one")]
+    #[error("expected one login module, found {0}")]
     SeveralModules(usize),
     #[error("the login module has no name")]
     NoName,
     #[error("{0} is not allowed")]
     Forbidden(&'static str),
-    #[error("behind the login module has to stand required")]
+    #[error("expected the flag `required` after the login module name")]
     NoFlag,
-    #[error("behind the login module has to stand required")]
+    #[error("expected the flag `required` after the login module name")]
     FlagIsNoText,
-    #[error("behind the login module has to stand required, requisite, sufficient or optional")]
+    #[error("expected required, requisite, sufficient or optional after the login module name")]
     UnknownFlag(String),
     #[error(
-        "an option has no value, or needs quotes around it: only letters, digits and - _ $ . may do \
-         without, and the first must be a letter"
+        "an option has no value, or its value needs quotes: an unquoted value must start with a \
+         letter and may contain only letters, digits and - _ $ ."
     )]
     NoValue(String),
-    #[error("the semicolon at the end is missing")]
+    #[error("the terminating semicolon is missing")]
     NoSemicolon,
     /// Of a file.
-    #[error("the sections have to look like KafkaServer {{ ... }};")]
+    #[error("expected a section of the form KafkaServer {{ ... }};")]
     NoSection,
-    #[error("there are two sections {0}")]
+    #[error("duplicate section {0}")]
     SectionTwice(String),
 }
 

@@ -385,9 +385,9 @@ impl BrokerConfig {
         let mut layers = Layers { fixed: Arc::new(settings), ..Layers::default() };
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
         if layers.given("log.dirs").or(layers.given("log.dir")).is_none() {
-            let default = "/tmp/kafka-logs, which does not outlive a restart of the machine";
+            let default = "/tmp/kafka-logs, which may be erased when the machine restarts";
             warnings
-                .push(format!("log.dirs is not set: the data goes to Kafka's default, {default}"));
+                .push(format!("log.dirs is not set: data is stored in Kafka's default, {default}"));
         }
         let mut config = Self::from_layers(layers, &mut warnings)?;
         config.cluster_id = cluster_id;

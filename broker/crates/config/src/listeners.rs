@@ -124,7 +124,7 @@ impl fmt::Display for Endpoint {
 impl Endpoint {
     /// Parses `NAME://host:port`; the host may be missing or an IPv6 address in brackets.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let malformed = || format!("{text:?} is no listener; give it as NAME://host:port");
+        let malformed = || format!("{text:?} is not a valid listener; expected NAME://host:port");
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(malformed)?;
         let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
@@ -133,8 +133,9 @@ impl Endpoint {
         if name.is_empty() || !host.chars().all(allowed) {
             return Err(malformed());
         }
-        let port =
-            port.parse().map_err(|_| format!("{text:?}: {port:?} is no port (0 to 65535)"))?;
+        let port = port
+            .parse()
+            .map_err(|_| format!("{text:?}: {port:?} is not a valid port (0 to 65535)"))?;
         Ok(Self { name: name.to_uppercase(), host: host.to_owned(), port })
     }
 }
@@ -200,12 +201,12 @@ fn go_with_roles(
                     process.roles=controller");
     }
     if roles.is_broker() && bound.is_empty() {
-        return Err("no listener for clients is left");
+        return Err("no client listener is configured");
     }
     if controller.is_empty() && (has_quorum && roles.is_controller() || !roles.is_broker()) {
         return Err(
-            "a node of a metadata quorum needs a listener for it: add CONTROLLER://:9093 and \
-                    controller.listener.names=CONTROLLER",
+            "a member of the metadata quorum needs a controller listener: add CONTROLLER://:9093 \
+             and controller.listener.names=CONTROLLER",
         );
     }
     Ok(())
@@ -257,18 +258,18 @@ fn protocol_map(
     };
     let entry = |text: &String| {
         let (name, protocol) =
-            text.split_once(':').ok_or_else(|| format!("{text:?} is no pair"))?;
+            text.split_once(':').ok_or_else(|| format!("{text:?} has no colon"))?;
         let protocol = protocol.trim().to_uppercase();
         let Some(known) = SecurityProtocol::from_name(&protocol) else {
             let names = SecurityProtocol::ALL.map(SecurityProtocol::name);
-            return Err(format!("{protocol} is none of {}", names.join(", ")));
+            return Err(format!("{protocol} is not one of {}", names.join(", ")));
         };
         Ok((name.trim().to_uppercase(), known))
     };
     let parsed: Result<BTreeMap<_, _>, String> =
         split_list(&given.value).iter().map(entry).collect();
     parsed.map_err(|why| {
-        let why = format!("{why}; give NAME:PROTOCOL,NAME:PROTOCOL");
+        let why = format!("{why}; expected NAME:PROTOCOL,NAME:PROTOCOL");
         ConfigError::refused(KEY, setting, why)
     })
 }
@@ -314,8 +315,8 @@ fn has_protocol(
         return Ok(());
     }
     let why = format!(
-        "listener.security.protocol.map does not say which protocol listener {name} has; \
-         add {name}:PLAINTEXT, {name}:SSL, {name}:SASL_PLAINTEXT or {name}:SASL_SSL"
+        "listener.security.protocol.map has no entry for listener {name}; add {name}:PLAINTEXT, \
+         {name}:SSL, {name}:SASL_PLAINTEXT or {name}:SASL_SSL"
     );
     Err(ConfigError::refused(key, layers.given(key), why))
 }
@@ -338,7 +339,7 @@ fn advertised(
     for endpoint in &mut advertised {
         if !bound.iter().any(|bound| bound.name == endpoint.name) {
             let names = names_of(bound);
-            return refuse(format!("listener {} is none of listeners ({names})", endpoint.name));
+            return refuse(format!("listener {} is not in listeners ({names})", endpoint.name));
         }
         if endpoint.host.is_empty() {
             host_name.clone_into(&mut endpoint.host);
@@ -346,14 +347,14 @@ fn advertised(
         if matches!(endpoint.host.as_str(), "0.0.0.0" | "::") {
             let fix = Endpoint { host: host_name.to_owned(), ..endpoint.clone() };
             return refuse(format!(
-                "advertised.listeners cannot use the nonroutable meta-address {}; give the address \
+                "advertised.listeners cannot use the nonroutable meta-address {}; set the address \
                  that clients connect to, for example advertised.listeners={fix}",
                 endpoint.host
             ));
         }
     }
     if advertised.is_empty() {
-        return refuse("no listener for clients is left".to_owned());
+        return refuse("no client listener is configured".to_owned());
     }
     Ok(advertised)
 }

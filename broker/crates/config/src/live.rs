@@ -63,7 +63,7 @@ impl LiveConfig {
         let new = Arc::new(new);
         self.current.store(Arc::clone(&new));
         for subscriber in subscribers.iter() {
-            attempt("a part that follows settings", || subscriber(&old, &new));
+            attempt("a config change subscriber", || subscriber(&old, &new));
         }
         Ok(())
     }

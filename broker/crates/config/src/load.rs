@@ -165,8 +165,8 @@ impl Merged {
             if meant_as_utf8(&property.value) {
                 let (key, line) = (&property.key, property.line);
                 self.warnings.push(format!(
-                    "{name}:{line}: the value of {key} is read as ISO-8859-1, as Kafka reads it, and \
-                     looks like UTF-8; write what is not ASCII as \\uXXXX"
+                    "{name}:{line}: the value of {key} looks like UTF-8 but is read as \
+                     ISO-8859-1, as in Kafka; write non-ASCII characters as \\uXXXX"
                 ));
             }
             let origin = Origin::File { path: name.clone(), line: property.line };
@@ -175,8 +175,9 @@ impl Merged {
             let earlier = self.settings.insert(property.key.clone(), setting);
             if let Some(Setting { origin: Origin::File { line, .. }, .. }) = earlier {
                 let (key, last) = (property.key, property.line);
-                self.warnings
-                    .push(format!("{name}:{last}: {key} is also in line {line}; this one counts"));
+                self.warnings.push(format!(
+                    "{name}:{last}: {key} is also set on line {line}; the last value is used"
+                ));
             }
         }
         Ok(())

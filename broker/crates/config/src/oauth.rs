@@ -86,8 +86,9 @@ impl OauthConfig {
             Some(SIGNED_CLASS) => false,
             Some(UNSECURED_CLASS) => true,
             Some(_) => {
-                let why = "no classes are loaded here; org.apache.kafka.common.security.oauthbearer.\
-                           OAuthBearerValidatorCallbackHandler is built in";
+                let why = "Java classes cannot be loaded; \
+                     org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler \
+                     is built in";
                 return Err(keys.refused(CLASS, why));
             }
             None => keys.text(URL)?.is_none() && jaas.option_names().any(UnsecuredRules::is_option),
@@ -97,9 +98,9 @@ impl OauthConfig {
             return rules.map(Self::Unsecured).map_err(|why| keys.refused("sasl.jaas.config", why));
         }
         let Some(url) = keys.text(URL)? else {
-            let why = "OAUTHBEARER needs the keys of the identity provider, as https:// or file:// URL; \
-                       for development an option unsecuredLoginStringClaim_sub in sasl.jaas.config \
-                       lets unsigned tokens in";
+            let why = "OAUTHBEARER needs the JWKS of the identity provider as an https:// or file:// \
+                 URL; for development, the option unsecuredLoginStringClaim_sub in \
+                 sasl.jaas.config enables unsigned tokens";
             return Err(keys.refused(URL, why));
         };
         let source = if let Some(path) = url.strip_prefix("file:") {
@@ -108,7 +109,7 @@ impl OauthConfig {
         } else if url.starts_with("https://") || url.starts_with("http://") {
             KeySource::Url { url, truststore: truststore(jaas) }
         } else {
-            return Err(keys.refused(URL, "it is no https://, http:// or file:// URL"));
+            return Err(keys.refused(URL, "expected an https://, http:// or file:// URL"));
         };
         let milliseconds = |key| keys.number(key).map(Duration::from_millis);
         Ok(Self::Signed {
@@ -126,13 +127,13 @@ impl OauthConfig {
     pub fn warnings(&self, listener: &str) -> Vec<String> {
         match self {
             Self::Unsecured(_) => vec![format!(
-                "Listener {listener} takes OAUTHBEARER tokens that nobody has signed: whoever reaches it is \
-                 whom he likes. This is for development"
+                "Listener {listener} accepts unsigned OAUTHBEARER tokens, so any client can claim \
+                 any identity. Use this only for development"
             )],
             Self::Signed { rules, .. } => {
                 let any = |key, claim| {
                     format!(
-                        "Listener {listener} takes tokens whatever their {claim} says ({key}=true)"
+                        "Listener {listener} accepts tokens with any {claim} claim ({key}=true)"
                     )
                 };
                 let audience = rules.expected_audience.is_empty().then(|| any(ANY_AUDIENCE, "aud"));
@@ -232,7 +233,7 @@ impl UnsecuredRules {
         let clock_skew_ms = match given(SKEW).map(str::parse::<i32>) {
             None => 0,
             Some(Ok(skew)) if skew >= 0 => skew.into(),
-            Some(_) => return Err(format!("{SKEW} is a number of milliseconds")),
+            Some(_) => return Err(format!("{SKEW} must be a non-negative number of milliseconds")),
         };
         let required = given("unsecuredValidatorRequiredScope").unwrap_or_default();
         Ok(Self {

@@ -144,7 +144,7 @@ mod tests {
         }
         assert_eq!(pair("a").1, "");
         assert_eq!(pair("a=").1, "");
-        assert_eq!(pair("a==b").1, "=b", "only the first separator is one");
+        assert_eq!(pair("a==b").1, "=b", "only the first separator splits");
         assert_eq!(pair("a=b=c").1, "b=c");
         assert_eq!(pair("a=b ").1, "b ", "white space at the end belongs to the value");
         assert_eq!(pair("listeners=A://:1,B://:2").1, "A://:1,B://:2");

@@ -112,7 +112,7 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
         key.strip_prefix(&prefix).map(|parameter| (key, parameter, setting))
     });
     if let Some((key, _, setting)) = given.clone().find(|(_, found, _)| *found != parameter) {
-        let why = format!("this provider has one parameter, {prefix}{parameter}");
+        let why = format!("the only parameter of this provider is {prefix}{parameter}");
         return Err(ConfigError::refused(key, Some(setting), why));
     }
     match given.next() {
@@ -159,9 +159,9 @@ impl Provider {
     fn look_up(&self, reference: &str, environment: &[(String, String)]) -> Result<String, String> {
         let (path, key) = reference.split_once(':').unwrap_or(("", reference));
         match self {
-            Self::Env(_) if !path.is_empty() => {
-                Err(format!("an environment variable has no path, as {reference} says"))
-            }
+            Self::Env(_) if !path.is_empty() => Err(format!(
+                "an environment variable reference cannot have a path, found {reference}"
+            )),
             Self::Env(names) => {
                 names.check(key)?;
                 let found = environment.iter().find(|(name, _)| name == key);
@@ -169,7 +169,7 @@ impl Provider {
                 found.map(|(_, value)| value.clone()).ok_or_else(missing)
             }
             Self::Directory(_) if key.contains('/') => {
-                Err(format!("{key} is no file of the directory {path}"))
+                Err(format!("{key} is not a file directly in the directory {path}"))
             }
             Self::Directory(paths) => paths.read(&format!("{path}/{key}")),
             Self::File(paths) => {
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(read("", &root.to_string()).unwrap(), "secret");
         for path in [root.to_string(), format!("{open}/.."), format!("{open}x")] {
             let error = read(&open, &path).unwrap_err().to_string();
-            assert!(error.ends_with(&format!("allowed.paths has only {open}")), "{error}");
+            assert!(error.ends_with(&format!("is not under allowed.paths ({open})")), "{error}");
         }
         assert!(read("relative", &open).unwrap_err().to_string().ends_with("is not absolute"));
         assert!(read(&format!("{root}/none"), &open).is_err());
@@ -295,6 +295,6 @@ mod tests {
         };
         assert!(read("allowlist.pattern", "RACK") && read("allowlist.pattern", "KAFKA_A"));
         assert!(!read("allowlist.pattern", "XRACK"));
-        assert!(!read("allow.list", "RACK"), "a misspelt parameter restricts nothing");
+        assert!(!read("allow.list", "RACK"), "a misspelled parameter must be rejected");
     }
 }

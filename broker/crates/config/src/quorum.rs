@@ -26,7 +26,9 @@ pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
         (true, true) => Ok(ProcessRoles::Both),
         (true, false) => Ok(ProcessRoles::Broker),
         (false, true) => Ok(ProcessRoles::Controller),
-        (false, false) => Err(ConfigError::refused(KEY, given, "name broker, controller, or both")),
+        (false, false) => {
+            Err(ConfigError::refused(KEY, given, "expected broker, controller, or both"))
+        }
     }
 }
 
@@ -44,7 +46,7 @@ pub(super) fn listed(
     let mut voters = Vec::new();
     for voter in values(VOTERS) {
         let parsed = parse_voter(&voter);
-        voters.push(parsed.ok_or_else(|| refuse(VOTERS, "give it as id@host:port"))?);
+        voters.push(parsed.ok_or_else(|| refuse(VOTERS, "expected id@host:port"))?);
     }
     let is_voter = voters.iter().any(|voter| voter.node_id == Some(node_id));
     if !voters.is_empty() && is_voter != roles.is_controller() {
@@ -61,14 +63,14 @@ pub(super) fn listed(
     if voters.is_empty() {
         for server in values(SERVERS) {
             let address = parse_address(&server);
-            let address = address.ok_or_else(|| refuse(SERVERS, "give it as host:port"))?;
+            let address = address.ok_or_else(|| refuse(SERVERS, "expected host:port"))?;
             voters.push(ListedNode { node_id: None, address });
         }
     }
     match roles {
         ProcessRoles::Broker if voters.is_empty() => {
-            let why = "a broker that is no controller needs to know where the controllers are: set \
-                       controller.quorum.bootstrap.servers";
+            let why = "a broker-only node needs the addresses of the controllers: set \
+                 controller.quorum.bootstrap.servers";
             return Err(refuse("process.roles", why));
         }
         ProcessRoles::Broker => {}
@@ -102,8 +104,8 @@ pub(super) fn one_address(layers: &Layers, own_hosts: &[&str]) -> Option<String>
     let is_local = host.parse().map_or(&*host == "localhost", |ip: IpAddr| ip.is_loopback());
     (!is_local && !own_hosts.contains(&&*host)).then(|| {
         format!(
-            "{SERVERS}={server} names one address: this node is a cluster of its own. If there are \
-             more nodes, list them all on every one of them"
+            "{SERVERS}={server} has only one address, so this node forms a single-node cluster. \
+             If there are more nodes, list all of them on every node"
         )
     })
 }

@@ -227,8 +227,8 @@ impl<'a> Reader<'a> {
             }
             Some(other) => {
                 warnings.push(format!(
-                    "{KEY}={other}: no classes are loaded here, so consumers read from leaders; \
-                     org.apache.kafka.common.replica.RackAwareReplicaSelector is built in"
+                    "{KEY}={other}: Java classes cannot be loaded, so consumers read from \
+                     leaders; org.apache.kafka.common.replica.RackAwareReplicaSelector is built in"
                 ));
                 ReplicaSelector::Leader
             }
@@ -356,7 +356,7 @@ impl<'a> Reader<'a> {
             "uniform" | "UniformAssignor" => Some(Assignor::Uniform),
             "range" | "RangeAssignor" => Some(Assignor::Range),
             _ => {
-                warnings.push(format!("{KEY}: there is no {name} here, only uniform and range"));
+                warnings.push(format!("{KEY}: ignoring the unknown assignor {name}; only uniform and range are built in"));
                 None
             }
         };
@@ -501,7 +501,8 @@ impl<'a> Reader<'a> {
                 _ => None,
             };
             endpoint.ok_or_else(|| {
-                let why = format!("{url:?} is no http://host:port or https://host:port");
+                let why =
+                    format!("{url:?} is not of the form http://host:port or https://host:port");
                 ConfigError::refused(HTTP, self.layers.given(HTTP), why)
             })
         };
@@ -524,7 +525,7 @@ impl<'a> Reader<'a> {
             return Err(ConfigError::refused(
                 REGISTRY,
                 given,
-                "it begins with http:// or https://",
+                "the URL must start with http:// or https://",
             ));
         }
         Ok(Some(Secret::new(&*setting.value)))
@@ -532,7 +533,7 @@ impl<'a> Reader<'a> {
 }
 
 fn mistake<T: Default>(name: &str, found: Option<&Value>) -> T {
-    debug_assert!(false, "{name} is read as another type than it has: {found:?}");
+    debug_assert!(false, "{name} is read with the wrong type: {found:?}");
     T::default()
 }
 

@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(min(&[(all(), "1")]), 1);
         assert_eq!(min(&[(all(), "1"), (ConfigResource::topic("t"), "2")]), 2);
         live.follow(&image(&[(all(), "1")]).configs);
-        assert_eq!(min(&[]), 3, "nobody sets it any more, and this node has not heard of that yet");
+        assert_eq!(min(&[]), 3, "the config was removed, but the live config is not updated yet");
     }
 
     #[test]

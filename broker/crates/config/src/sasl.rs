@@ -206,14 +206,13 @@ impl Reader<'_> {
         let keys = ListenerKeys { layers: self.layers, listener, mechanism: None };
         let names = keys.list(ENABLED)?;
         if names.is_empty() {
-            let why = format!("listener {listener} has SASL and no mechanism");
+            let why = format!("listener {listener} uses SASL but has no mechanism");
             return Err(keys.refused(ENABLED, why));
         }
         let mut enabled = Vec::new();
         for name in names {
-            let mechanism = known(&name).map_err(|why| {
-                keys.refused(ENABLED, format!("{why}, which listener {listener} would use"))
-            })?;
+            let mechanism = known(&name)
+                .map_err(|why| keys.refused(ENABLED, format!("{why} for listener {listener}")))?;
             self.check_callback_handler(listener, mechanism)?;
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
             if mechanism == SaslMechanism::Plain && jaas.plain_users().next().is_none() {
@@ -287,12 +286,12 @@ impl Reader<'_> {
         let name = given.map_or("GSSAPI", |setting| setting.value.trim());
         let refuse = |why: String| ConfigError::refused(key, given, why);
         let mechanism = known(name).map_err(|why| {
-            refuse(format!(
-                "{why}, by which this node would log in at listener {listener} of others"
-            ))
+            refuse(format!("{why} for connections to listener {listener} of other nodes"))
         })?;
         if mechanism == SaslMechanism::OauthBearer {
-            return Err(refuse("nodes log in at each other by PLAIN or SCRAM".to_owned()));
+            return Err(refuse(
+                "nodes can authenticate to each other only with PLAIN or SCRAM".to_owned(),
+            ));
         }
         let jaas = self.jaas(listener, mechanism)?;
         let user = jaas.option("username").filter(|user| !user.is_empty());
@@ -301,8 +300,8 @@ impl Reader<'_> {
         let Some((user, password)) = user.zip(password) else {
             let key = self.jaas_key(listener, mechanism);
             return Err(refuse(format!(
-                "{key} has to say username=\"...\" password=\"...\": by them this node logs in at the \
-                 others"
+                "{key} must set username=\"...\" password=\"...\", which this node uses to \
+                 authenticate to other nodes"
             )));
         };
         let (user, password) = (user.to_owned(), password.to_owned());
@@ -316,8 +315,9 @@ impl Reader<'_> {
     }
 
     fn nodes_stay_out(&self, listener: &str, mechanism: SaslMechanism) -> ConfigError {
-        let why =
-            format!("{mechanism} has to be in it: by it the nodes log in at listener {listener}");
+        let why = format!(
+            "the list must contain {mechanism}, which nodes use to authenticate on listener {listener}"
+        );
         ListenerKeys { layers: self.layers, listener, mechanism: None }.refused(ENABLED, why)
     }
 
@@ -325,11 +325,13 @@ impl Reader<'_> {
         let key = self.jaas_key(listener, SaslMechanism::Plain);
         let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
         let hint = match self.layers.given("sasl.jaas.config") {
-            Some(_) => " (sasl.jaas.config without listener and mechanism counts for clients only)",
+            Some(_) => {
+                " (sasl.jaas.config without the listener and mechanism prefix applies only to clients)"
+            }
             None => "",
         };
         let why = format!(
-            "PLAIN on listener {listener} lets nobody in{hint}; name who may: {module} \
+            "PLAIN on listener {listener} has no users{hint}; add them like this: {module} \
              user_alice=\"PASSWORD\";"
         );
         ConfigError::refused(&key, self.layers.given(&key), why)
@@ -339,8 +341,10 @@ impl Reader<'_> {
 fn known(name: &str) -> Result<SaslMechanism, String> {
     let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
     SaslMechanism::from_name(name).ok_or_else(|| match name {
-        "GSSAPI" => format!("GSSAPI (Kerberos, the default) is not there yet; choose of {names}"),
-        _ => format!("{name} is none of {names}"),
+        "GSSAPI" => {
+            format!("GSSAPI (Kerberos, the default) is not implemented yet; use one of {names}")
+        }
+        _ => format!("{name} is not supported; use one of {names}"),
     })
 }
 
@@ -361,6 +365,6 @@ pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
     let Some(setting) = layers.given(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
     let refuse = |why: String| ConfigError::refused(JAAS_FILE, Some(setting), why);
     let text = std::fs::read_to_string(&setting.value)
-        .map_err(|error| refuse(format!("cannot be read: {error}")))?;
+        .map_err(|error| refuse(format!("cannot read the file: {error}")))?;
     LoginModules::parse_file(&text).map(JaasFile).map_err(|error| refuse(error.to_string()))
 }

@@ -34,8 +34,8 @@ impl fmt::Display for Origin {
             Self::File { path, line } => write!(f, "{path}:{line}"),
             Self::Env(name) => write!(f, "environment variable {name}"),
             Self::Override => f.write_str("--override"),
-            Self::BuiltIn => f.write_str("built-in setting"),
-            Self::Dynamic => f.write_str("dynamic setting"),
+            Self::BuiltIn => f.write_str("built-in config"),
+            Self::Dynamic => f.write_str("dynamic config"),
         }
     }
 }

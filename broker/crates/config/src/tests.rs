@@ -77,24 +77,26 @@ fn kafkas_own_example_file_is_accepted() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table with a row for each refusal")]
+#[expect(clippy::too_many_lines, reason = "a table with a row for each error")]
 fn refusals_are_one_sentence_with_place_key_value_and_what_is_allowed() {
     for (text, sentence) in [
         (
             "\nnum.partitions=0",
-            "server.properties:2: num.partitions=0 is not valid: allowed is a whole number from 1 to 2147483647",
+            "server.properties:2: num.partitions=0 is not valid: expected an integer from 1 to 2147483647",
         ),
         (
             "log.message.timestamp.type=now",
-            "server.properties:1: log.message.timestamp.type=now is not valid: allowed is CreateTime | LogAppendTime",
+            "server.properties:1: log.message.timestamp.type=now is not valid: expected \
+             CreateTime | LogAppendTime",
         ),
         (
             "sasl.login.refresh.buffer.seconds=x",
-            "server.properties:1: sasl.login.refresh.buffer.seconds=x is not valid: allowed is a whole number from -32768 to 32767",
+            "server.properties:1: sasl.login.refresh.buffer.seconds=x is not valid: expected an \
+             integer from -32768 to 32767",
         ),
         (
             "listeners=9092",
-            "server.properties:1: listeners=9092: \"9092\" is no listener; give it as NAME://host:port",
+            "server.properties:1: listeners=9092: \"9092\" is not a valid listener; expected NAME://host:port",
         ),
         (
             "listeners=A://:1,A://:2",
@@ -102,35 +104,48 @@ fn refusals_are_one_sentence_with_place_key_value_and_what_is_allowed() {
         ),
         (
             "listeners=A://:1",
-            "server.properties:1: listeners=A://:1: listener.security.protocol.map does not say which protocol listener A has; add A:PLAINTEXT, A:SSL, A:SASL_PLAINTEXT or A:SASL_SSL",
+            "server.properties:1: listeners=A://:1: listener.security.protocol.map has no entry \
+             for listener A; add A:PLAINTEXT, A:SSL, A:SASL_PLAINTEXT or A:SASL_SSL",
         ),
         (
             "listeners=SSL://:1,CONTROLLER://:2\nlistener.security.protocol.map=SSL:SSL,CONTROLER:SSL",
-            "server.properties:1: listeners=SSL://:1,CONTROLLER://:2: listener.security.protocol.map does not say which protocol listener CONTROLLER has; add CONTROLLER:PLAINTEXT, CONTROLLER:SSL, CONTROLLER:SASL_PLAINTEXT or CONTROLLER:SASL_SSL",
+            "server.properties:1: listeners=SSL://:1,CONTROLLER://:2: \
+             listener.security.protocol.map has no entry for listener CONTROLLER; add \
+             CONTROLLER:PLAINTEXT, CONTROLLER:SSL, CONTROLLER:SASL_PLAINTEXT or \
+             CONTROLLER:SASL_SSL",
         ),
         (
             "listeners=SSL://:1,CONTROLLER://:2",
-            "server.properties:1: listeners=SSL://:1,CONTROLLER://:2: listener.security.protocol.map does not say which protocol listener CONTROLLER has; add CONTROLLER:PLAINTEXT, CONTROLLER:SSL, CONTROLLER:SASL_PLAINTEXT or CONTROLLER:SASL_SSL",
+            "server.properties:1: listeners=SSL://:1,CONTROLLER://:2: \
+             listener.security.protocol.map has no entry for listener CONTROLLER; add \
+             CONTROLLER:PLAINTEXT, CONTROLLER:SSL, CONTROLLER:SASL_PLAINTEXT or \
+             CONTROLLER:SASL_SSL",
         ),
         (
             "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=h:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT",
-            "server.properties:2: controller.listener.names=C: listener.security.protocol.map does not say which protocol listener C has; add C:PLAINTEXT, C:SSL, C:SASL_PLAINTEXT or C:SASL_SSL",
+            "server.properties:2: controller.listener.names=C: listener.security.protocol.map has \
+             no entry for listener C; add C:PLAINTEXT, C:SSL, C:SASL_PLAINTEXT or C:SASL_SSL",
         ),
         (
             "advertised.listeners=X://h:1",
-            "server.properties:1: advertised.listeners=X://h:1: listener X is none of listeners (PLAINTEXT)",
+            "server.properties:1: advertised.listeners=X://h:1: listener X is not in listeners (PLAINTEXT)",
         ),
         (
             "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
-            "server.properties:1: authorizer.class.name=kafka.security.authorizer.AclAuthorizer: Kafka 4 dropped it with ZooKeeper; use org.apache.kafka.metadata.authorizer.StandardAuthorizer, which reads the same ACLs",
+            "server.properties:1: authorizer.class.name=kafka.security.authorizer.AclAuthorizer: \
+             Kafka 4 removed this authorizer along with ZooKeeper; use \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer, which reads the same ACLs",
         ),
         (
             "authorizer.class.name=com.example.Authorizer",
-            "server.properties:1: authorizer.class.name=com.example.Authorizer: Java classes cannot run here; the authorizer that is there is org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "server.properties:1: authorizer.class.name=com.example.Authorizer: Java classes \
+             cannot be loaded; the only supported authorizer is \
+             org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ),
         (
             "super.users=User:a;b\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "server.properties:1: super.users=User:a;b: \"b\" is no principal; give them as User:alice, separated by semicolons",
+            "server.properties:1: super.users=User:a;b: \"b\" is not a valid principal; use the \
+             form User:alice and separate principals with semicolons",
         ),
         (
             "early.start.listeners=X",
@@ -154,7 +169,8 @@ fn refusals_are_one_sentence_with_place_key_value_and_what_is_allowed() {
         ),
         (
             "barnabas.log.level=warning",
-            "server.properties:1: barnabas.log.level=warning is not valid: allowed is off | error | warn | info | debug | trace, or levels by module such as info,broker::group=debug",
+            "server.properties:1: barnabas.log.level=warning is not valid: expected off | error | \
+             warn | info | debug | trace, or per-module levels such as info,broker::group=debug",
         ),
         (
             "a=\\u12",
@@ -174,7 +190,8 @@ fn a_node_has_the_listeners_and_the_controllers_that_its_role_wants() {
         ),
         (
             "process.roles=broker",
-            "server.properties:1: process.roles=broker: a broker that is no controller needs to know where the controllers are: set controller.quorum.bootstrap.servers",
+            "server.properties:1: process.roles=broker: a broker-only node needs the addresses of \
+             the controllers: set controller.quorum.bootstrap.servers",
         ),
         (
             "process.roles=broker\ncontroller.quorum.voters=1@h:9093",
@@ -210,7 +227,7 @@ fn log_levels() {
         let read = level(value).unwrap().config.observe.log_level;
         assert_eq!(read, value.to_lowercase());
         let filter = tracing_subscriber::EnvFilter::try_new(&read).unwrap();
-        assert_eq!(filter.to_string().len(), read.len(), "understood: {filter}");
+        assert_eq!(filter.to_string().len(), read.len(), "parsed as: {filter}");
     }
     for value in ["", "warning", "info,brokr=debug", "info,", "broker", "broker=loud", "info;warn"]
     {
@@ -233,7 +250,10 @@ fn addresses_of_the_page() {
     }
     for value in ["ftp://:9644", "http://localhost", "9644", "http://:9644/metrics"] {
         let error = read(value).err().unwrap_or_default();
-        assert!(error.ends_with("is no http://host:port or https://host:port"), "{value}: {error}");
+        assert!(
+            error.ends_with("is not of the form http://host:port or https://host:port"),
+            "{value}: {error}"
+        );
     }
 }
 
@@ -248,8 +268,8 @@ fn bytes_beyond_ascii() {
     assert_eq!((value.as_str(), warnings.len()), ("Z\u{fc}rich", 0), "{warnings:?}");
     let (value, warnings) = rack("\u{feff}broker.rack=Z\u{fc}rich\nlog.dirs=/x".as_bytes());
     assert_eq!(value, "Z\u{c3}\u{bc}rich");
-    assert!(warnings[0].starts_with("server.properties:1: the value of broker.rack is read as"));
-    assert_eq!(warnings.len(), 1, "the mark is no part of the first key: {warnings:?}");
+    assert!(warnings[0].starts_with("server.properties:1: the value of broker.rack looks like"));
+    assert_eq!(warnings.len(), 1, "the BOM must not be part of the first key: {warnings:?}");
     let error = load_bytes(b"\xff\xfen\0o\0", &[], &[]).unwrap_err();
     assert_eq!(error, "server.properties is UTF-16 text; save it as ASCII or UTF-8");
 }
@@ -280,10 +300,10 @@ fn warnings_name_typos_dropped_keys_and_duplicates() {
     assert_eq!(
         warnings,
         [
-            "server.properties:4: log.dirs is also in line 3; this one counts",
+            "server.properties:4: log.dirs is also set on line 3; the last value is used",
             "server.properties:5: com.example.key is unknown",
             "server.properties:1: num.partitons is unknown; did you mean num.partitions?",
-            "server.properties:2: zookeeper.connect is ignored: Kafka 4 dropped it with ZooKeeper",
+            "server.properties:2: zookeeper.connect is ignored: Kafka 4 removed it along with ZooKeeper",
             "Ignoring num.io.threads (not applicable): Barnabas runs one worker thread per CPU core instead of separate thread pools.",
             "Ignoring remote.log.reader.threads (not implemented yet): Barnabas has no tiered storage yet.",
             "server.properties:7: super.users has no effect without authorizer.class.name: everybody may do everything",
@@ -296,7 +316,7 @@ fn super_users_with_a_comma_between_them_are_said_to_be_one() {
     let text = "log.dirs=/a\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
         super.users=";
     let said = |users: &str| load(&format!("{text}{users}")).unwrap().warnings.join("\n");
-    let two = "super.users: User:admin, User:CN=node is one user; separate several by semicolons";
+    let two = "super.users: User:admin, User:CN=node is treated as one user; separate multiple users with semicolons";
     assert_eq!(said("User:admin, User:CN=node"), two);
     assert_eq!(said("User:admin;User:CN=node,O=x"), "");
 }
@@ -310,7 +330,7 @@ fn the_command_line_beats_the_environment_beats_the_file() {
     assert_eq!(loaded.config.rack.as_deref(), Some("b"));
     assert_eq!(loaded.config.storage.log_dirs, [PathBuf::from("/x")]);
     let error = load_with(text, &[], &["num.partitions"]).unwrap_err();
-    assert_eq!(error, "--override num.partitions: give it as key=value");
+    assert_eq!(error, "--override num.partitions: expected key=value");
     let error = load_with(text, &[("KAFKA_NUM_PARTITIONS", "x")], &[]).unwrap_err();
     assert!(error.starts_with("environment variable KAFKA_NUM_PARTITIONS: num.partitions=x"));
 }
@@ -325,7 +345,7 @@ fn a_replication_factor_above_the_cluster_size_is_capped_and_said() {
     let loaded = load("share.coordinator.state.topic.replication.factor=3").unwrap();
     assert_eq!(loaded.config.share.state_topic_replication_factor, 1);
     assert!(
-        loaded.warnings[0].starts_with("log.dirs is not set: the data goes to Kafka's default")
+        loaded.warnings[0].starts_with("log.dirs is not set: data is stored in Kafka's default")
     );
     assert!(load("log.dirs=/x").unwrap().warnings.is_empty());
 }
@@ -431,7 +451,7 @@ fn one_address_for_all_nodes_is_said_to_make_as_many_clusters() {
         let servers = format!("{text}controller.quorum.bootstrap.servers={servers}");
         load(&servers).unwrap().warnings.join("\n")
     };
-    assert!(warnings("kafka-headless:9093").contains("this node is a cluster of its own"));
+    assert!(warnings("kafka-headless:9093").contains("this node forms a single-node cluster"));
     for own in ["kafka-1:9093", "localhost:9093", "127.0.0.1:9093", "[::1]:9093"] {
         assert_eq!(warnings(own), "", "{own}");
     }
@@ -470,7 +490,7 @@ fn the_nodes_of_the_quorum_are_those_that_are_listed() {
     assert_eq!(listed(voters), ["Some(1) a:9093", "Some(2) [::1]:9094"]);
     let servers = "controller.quorum.bootstrap.servers=a:9093,b:9093";
     assert_eq!(listed(servers), ["None a:9093", "None b:9093"]);
-    assert!(listed("controller.quorum.voters=1@a:9093").is_empty(), "it is alone");
+    assert!(listed("controller.quorum.voters=1@a:9093").is_empty(), "a single voter has no peers");
     let without_listener = load(voters).unwrap_err();
     assert!(without_listener.contains("CONTROLLER://:9093"), "{without_listener}");
     let factors = load(&format!("{listeners}{voters}\ndefault.replication.factor=3")).unwrap();

@@ -73,8 +73,9 @@ impl TlsConfig {
         let (listener, prefix) = (&self.listener, self.listener.to_lowercase());
         (self.client_auth == ClientAuth::OnlyOfSsl).then(|| {
             format!(
-                "ssl.client.auth applies only to SSL listeners, not to {listener}, whose clients log in by \
-                 SASL; to have them show a certificate too set listener.name.{prefix}.ssl.client.auth"
+                "ssl.client.auth applies only to SSL listeners, not to the SASL listener \
+                 {listener}; to require client certificates there too, set \
+                 listener.name.{prefix}.ssl.client.auth"
             )
         })
     }
@@ -141,11 +142,12 @@ impl ListenerKeys<'_> {
                 StorePlace::Text { key: self.name_of("ssl.keystore.key"), pem }
             }
             (Some(_), None) => {
-                let why = "the certificate to it is missing; give ssl.keystore.certificate.chain";
+                let why =
+                    "the certificate for this key is missing; set ssl.keystore.certificate.chain";
                 return Err(self.refused("ssl.keystore.key", why));
             }
             (None, Some(_)) => {
-                let why = "the private key to it is missing; give ssl.keystore.key";
+                let why = "the private key for this certificate is missing; set ssl.keystore.key";
                 return Err(self.refused("ssl.keystore.certificate.chain", why));
             }
             (None, None) => match self.text("ssl.keystore.location")? {
@@ -163,7 +165,7 @@ impl ListenerKeys<'_> {
             (None, Some(path)) => StorePlace::File(path.into()),
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
-                let why = "ssl.truststore.location is there too; give one of them";
+                let why = "ssl.truststore.location is also set; set only one of them";
                 return Err(self.refused(TEXT, why));
             }
         };

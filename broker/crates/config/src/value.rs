@@ -265,40 +265,40 @@ fn log_levels(text: &str) -> Result<(), Refusal> {
     if text.split(',').all(is_directive) {
         return Ok(());
     }
-    Err(Refusal::Whole("Not a level, nor levels by module".to_owned()))
+    Err(Refusal::Whole("Not a log level or a list of per-module levels".to_owned()))
 }
 
 /// What `key` accepts, as a noun phrase that completes "allowed is ...".
 pub fn allowed(key: &ConfigKey) -> String {
     let plain = match key.kind {
         Kind::Boolean => "true or false",
-        Kind::Short => "a whole number from -32768 to 32767",
-        Kind::Int => "a whole number from -2147483648 to 2147483647",
-        Kind::Long => "a whole number",
+        Kind::Short => "an integer from -32768 to 32767",
+        Kind::Int => "an integer from -2147483648 to 2147483647",
+        Kind::Long => "an integer",
         Kind::Double => "a number",
-        Kind::String | Kind::Password => "any text",
+        Kind::String | Kind::Password => "any string",
         Kind::List => "a comma-separated list",
-        Kind::Class => "the name of a class",
+        Kind::Class => "a class name",
     };
     let list_of = if key.kind == Kind::List { "a comma-separated list of " } else { "" };
     match key.valid {
         Valid::AtLeast(least) => match key.kind {
-            Kind::Int => format!("a whole number from {least} to {}", i32::MAX),
-            Kind::Short => format!("a whole number from {least} to {}", i16::MAX),
-            _ => format!("a whole number of at least {least}"),
+            Kind::Int => format!("an integer from {least} to {}", i32::MAX),
+            Kind::Short => format!("an integer from {least} to {}", i16::MAX),
+            _ => format!("an integer of at least {least}"),
         },
-        Valid::Between(least, most) => format!("a whole number from {least} to {most}"),
+        Valid::Between(least, most) => format!("an integer from {least} to {most}"),
         Valid::BetweenDoubles(least, most) => format!("a number from {least} to {most}"),
         Valid::OneOf(words) => format!("{list_of}{}", words.join(" | ")),
         Valid::OneOfIgnoreCase(words) => words.join(" | ").to_lowercase(),
-        Valid::GzipLevel => "a whole number from 1 to 9, or -1".to_owned(),
-        Valid::NonEmpty => "a text that is not empty".to_owned(),
+        Valid::GzipLevel => "an integer from 1 to 9, or -1".to_owned(),
+        Valid::NonEmpty => "a non-empty string".to_owned(),
         Valid::ThrottledReplicas => "* or pairs such as 0:1,1:2 (partition:broker)".to_owned(),
         Valid::OffsetReset => "latest | earliest | by_duration:PT1H".to_owned(),
         Valid::LogLevels => {
-            format!("{}, or levels by module such as info,broker::group=debug", LEVELS.join(" | "))
+            format!("{}, or per-module levels such as info,broker::group=debug", LEVELS.join(" | "))
         }
-        Valid::NonEmptyList => "a comma-separated list that is not empty".to_owned(),
+        Valid::NonEmptyList => "a non-empty comma-separated list".to_owned(),
         Valid::Any => plain.to_owned(),
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn routes(site: &Site) -> Router<Site> {
         .route("/topics/{topic}/records", records.layer(DefaultBodyLimit::disable()))
         .route_layer(from_fn_with_state(site.clone(), authenticate))
         .merge(public)
-        .fallback(async || ApiError::missing("there is no such thing here"))
+        .fallback(async || ApiError::missing("unknown API path"))
         .layer(map_response(in_json))
         .layer(map_response_with_state(site.clone(), count_rejections))
 }
@@ -81,5 +81,5 @@ async fn count_rejections(State(site): State<Site>, response: Response) -> Respo
 }
 
 fn number(text: &str) -> Result<i64, ApiError> {
-    text.parse().map_err(|_| ApiError::bad(format!("{text:?} is no number")))
+    text.parse().map_err(|_| ApiError::bad(format!("{text:?} is not a number")))
 }

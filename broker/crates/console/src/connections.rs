@@ -95,7 +95,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, ro
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "an HTTP connection could not be accepted");
+                tracing::debug!(%error, "Failed to accept an HTTP connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -110,7 +110,9 @@ async fn admit(stream: TcpStream, door: Option<Arc<Door>>, router: Router, place
     match door.open(stream).await {
         Ok(Opened::Encrypted(stream)) => answer(stream, ends, router, place).await,
         Ok(Opened::Plain(stream)) => answer(stream, ends, encrypted::sent_on(), place).await,
-        Err(error) => tracing::debug!(browser = %ends.browser.ip(), "no HTTPS: {error}"),
+        Err(error) => {
+            tracing::debug!(browser = %ends.browser.ip(), "HTTPS handshake failed: {error}")
+        }
     }
 }
 
@@ -228,7 +230,11 @@ mod tests {
         let answer = ask(address, b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
         assert!(answer.ends_with("\r\n\r\nhere"), "{answer}");
         let mut first = silent.remove(0);
-        assert_eq!(first.read(&mut [0]).await.unwrap_or(0), 0, "the oldest one has given way");
+        assert_eq!(
+            first.read(&mut [0]).await.unwrap_or(0),
+            0,
+            "the oldest connection must be evicted"
+        );
     }
 
     /// As a load test had it: 500 at once, and 372 of them without an answer.

@@ -64,7 +64,8 @@ pub(super) fn sent_on() -> Router {
             (header::LOCATION, format!("https://{host}{place}")),
             (header::CONNECTION, "close".to_owned()),
         ];
-        (StatusCode::TEMPORARY_REDIRECT, headers, "only https:// here\n").into_response()
+        (StatusCode::TEMPORARY_REDIRECT, headers, "this listener requires https://\n")
+            .into_response()
     })
 }
 

@@ -32,7 +32,7 @@ pub(super) enum Entrance {
 /// Why there is no way in.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoEntrance {
-    #[error("this node does not serve clients yet")]
+    #[error("this node is not serving clients yet")]
     NotServing,
     #[error(transparent)]
     Tls(#[from] TlsError),

@@ -74,7 +74,7 @@ pub(super) async fn in_json(response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     let said = to_bytes(body, SENTENCE_BYTES_MAX).await.unwrap_or_default();
     let message = match &*String::from_utf8_lossy(&said) {
-        "" => status.canonical_reason().unwrap_or("it was refused").to_owned(),
+        "" => status.canonical_reason().unwrap_or("the request was rejected").to_owned(),
         said => said.to_owned(),
     };
     let mut response = ApiError::new(status, message).into_response();

@@ -49,8 +49,7 @@ fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
     let host = without_port(reached_by);
     if !is_own(host, config) {
         return Some(format!(
-            "this node does not know itself by the name {host:?}; if it is yours, add it to \
-             barnabas.http.names"
+            "unknown host name {host:?}; if it refers to this node, add it to barnabas.http.names"
         ));
     }
     let is_ours = match text(header::HeaderName::from_static("sec-fetch-site")) {
@@ -65,7 +64,7 @@ fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
         None => text(header::ORIGIN)
             .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, at)| at == reached_by)),
     };
-    (!is_ours).then(|| "another site has sent this request".to_owned())
+    (!is_ours).then(|| "cross-site requests are not allowed".to_owned())
 }
 
 fn without_port(host: &str) -> &str {

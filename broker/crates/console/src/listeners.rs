@@ -40,8 +40,8 @@ pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError>
             }
             Err(error) if is_asked_for => return Err(StartError::Http { address, error }),
             Err(error) => tracing::info!(
-                "No page and no metrics of this node: cannot listen on {address} ({error}). \
-                 barnabas.http.listeners=http://host:port puts them elsewhere"
+                "The web console and metrics are disabled: cannot listen on {address} ({error}). \
+                 Set barnabas.http.listeners=http://host:port to use another address"
             ),
         }
     }

@@ -52,7 +52,7 @@ fn file(name: &str) -> impl IntoResponse + use<> {
     let (status, kind, content) = match FILES.iter().find(|(one, ..)| *one == name) {
         Some((_, kind, content)) => (StatusCode::OK, *kind, *content),
         None => {
-            let lost = &b"there is no such page here; the way in is /\n"[..];
+            let lost = &b"page not found; the web console is at /\n"[..];
             (StatusCode::NOT_FOUND, "text/plain", lost)
         }
     };
@@ -76,7 +76,7 @@ mod tests {
                     let name = named.trim_start_matches("./");
                     let is_here =
                         name.starts_with('#') || FILES.iter().any(|(one, ..)| *one == name);
-                    assert!(is_here, "{file} names {named}");
+                    assert!(is_here, "{file} references the missing file {named}");
                 }
             }
         }

@@ -130,11 +130,11 @@ impl Visitors {
         let listener = match entrance {
             Entrance::Open(listener) => listener,
             Entrance::Login(_) | Entrance::Token(_) => {
-                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first"));
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "login required"));
             }
             Entrance::Closed => {
-                let why = "the Kafka listeners of this node know people by their certificates alone, which the page \
-                           cannot show for them; have one with SASL_SSL and SCRAM-SHA-512 too";
+                let why = "this node's Kafka listeners require client certificates, which the web \
+                     console cannot present; add a SASL_SSL listener with SCRAM-SHA-512";
                 return Err(ApiError::new(StatusCode::FORBIDDEN, why));
             }
         };
@@ -174,11 +174,17 @@ impl Visitors {
             }
             Entrance::Token(listener) => (listener, Some(SaslMechanism::OauthBearer)),
             Entrance::Open(_) | Entrance::Closed => {
-                return Err(ApiError::new(StatusCode::BAD_REQUEST, "this node asks for no login"));
+                return Err(ApiError::new(
+                    StatusCode::BAD_REQUEST,
+                    "this node does not require a login",
+                ));
             }
         };
         let Some(mechanism) = mechanism else {
-            return Err(ApiError::new(StatusCode::BAD_REQUEST, "this node takes no passwords"));
+            return Err(ApiError::new(
+                StatusCode::BAD_REQUEST,
+                "this node does not accept passwords",
+            ));
         };
         let is_token = mechanism == SaslMechanism::OauthBearer;
         let shown = is_token.then(|| Jws::parse(&password).ok()).flatten();
@@ -198,7 +204,7 @@ impl Visitors {
         match entered {
             Ok(cluster) => {
                 repeats::about(Client { principal: Principal::user(&user), host }, || {
-                    tracing::info!(browser = %host, "{user:?} has logged in at the page");
+                    tracing::info!(browser = %host, "{user:?} logged in to the web console");
                 });
                 let secret = self
                     .sessions
@@ -209,10 +215,11 @@ impl Visitors {
             Err(why) => {
                 let user: String = user.chars().take(LOGGED_USER_CHARS_MAX).collect();
                 repeats::about(Client { principal: Principal::anonymous(), host }, || {
-                    tracing::warn!(browser = %host, "{user:?} is not let in at the page: {why}");
+                    tracing::warn!(browser = %host, "Web console login failed for {user:?}: {why}");
                 });
                 sleep_until(refuse_at).await;
-                let why = format!("{user} is not let in; the log of this node says why");
+                let why =
+                    format!("authentication failed for {user}; see this node's log for the reason");
                 Err(ApiError::new(StatusCode::UNAUTHORIZED, why))
             }
         }
@@ -250,8 +257,8 @@ fn secret(headers: &HeaderMap, ends: Ends) -> Option<&str> {
 fn closed(why: &NoEntrance, reached_at: IpAddr) -> ApiError {
     let hint = match why {
         NoEntrance::Cluster(_) if !reached_at.is_loopback() => {
-            "; the page gets in only where its visitor could: open it on the machine itself, or have a Kafka \
-             listener at this address too"
+            "; the web console only uses Kafka listeners that you can reach yourself: open it on \
+             the broker's machine, or add a Kafka listener on this address"
         }
         _ => "",
     };
@@ -278,7 +285,7 @@ where
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let visitor = Visitor::from_request_parts(parts, state).await?;
         if visitor.user.is_none() && !Arc::<Visitors>::from_ref(state).all_may_change() {
-            let why = "nothing is changed here by people without a login, unless barnabas.http.write=true";
+            let why = "changes require a login unless barnabas.http.write=true";
             return Err(ApiError::new(StatusCode::FORBIDDEN, why));
         }
         Ok(Self(visitor.cluster))

@@ -25,7 +25,7 @@ fn main() {
     let mut numbers = words.map(|word| word.parse().expect("a number"));
     let (members, partitions) = (numbers.next().unwrap_or(1_000), numbers.next().unwrap_or(1_000));
     println!("{members} members, {partitions} partitions in {TOPICS} topics\n");
-    println!("| assignor | subscriptions | from nothing, ms | a member more, ms | moved |");
+    println!("| assignor | subscriptions | initial, ms | after a join, ms | moved |");
     println!("|---|---|---|---|---|");
     for assignor in Assignor::ALL {
         for kind in ["equal", "different"] {
@@ -72,7 +72,7 @@ fn lost(member: &Member, now: &Partitions) -> usize {
 fn group(members: usize, partitions: usize, is_mixed: bool) -> Group {
     let id = |number| Uuid::from_bytes([number; 16]);
     let partition_count =
-        i32::try_from(partitions).expect("a topic has no more") / i32::from(TOPICS);
+        i32::try_from(partitions).expect("the partition count fits in an i32") / i32::from(TOPICS);
     let topic = Topic { partition_count, ..Topic::default() };
     let all: Arc<BTreeSet<_>> = Arc::new((0..TOPICS).map(id).collect());
     let member = |number: usize| {

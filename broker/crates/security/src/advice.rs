@@ -40,8 +40,7 @@ fn readable(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
     let is_local = matches!(endpoint.host.as_str(), "localhost" | "127.0.0.1" | "::1");
     (is_plain && has_plain && !is_local).then(|| {
         format!(
-            "{endpoint}: PLAIN without TLS: everybody on the way can read the passwords. Use SASL_SSL, or a \
-             SCRAM mechanism"
+            "{endpoint}: PLAIN without TLS sends passwords in cleartext. Use SASL_SSL or a SCRAM mechanism"
         )
     })
 }
@@ -56,8 +55,9 @@ pub fn strange_hosts(config: &BrokerConfig, tls: &NodeTls) -> Vec<String> {
     let strange = named.filter_map(|(listener, host)| {
         let named = tls.server(listener)?.names_instead_of(host)?;
         Some(format!(
-            "Whoever uses listener {listener} is sent to {host}, and the certificate there names {named}: make one \
-             that names {host} too (barnabas certificate), or set advertised.listeners to a name that it has"
+            "Listener {listener} advertises {host}, but its certificate is for {named}: create a \
+             certificate that includes {host} (barnabas certificate), or set advertised.listeners \
+             to a name in the certificate"
         ))
     });
     strange.collect()
@@ -70,19 +70,20 @@ fn unknown_node(exceptions: &Exceptions, one: &Introduction<'_>) -> Option<Strin
         return None;
     }
     let what =
-        format!("super.users: the other nodes know this one as {principal} on listener {listener}");
+        format!("super.users: this node authenticates as {principal} on listener {listener}");
     Some(if *principal == Principal::anonymous() {
         format!(
-            "{what}, like everybody, and do not listen to it. Have nodes show who they are there (SSL with \
-             ssl.client.auth=required, or SASL); only in a network that nobody else reaches add {principal}"
+            "{what}, like any unauthenticated client, so other nodes reject its requests. Enable \
+             authentication on that listener (SSL with ssl.client.auth=required, or SASL). Add \
+             {principal} only on a fully isolated network"
         )
     } else {
         let mut all: Vec<String> = exceptions.super_users.iter().map(ToString::to_string).collect();
         all.push(principal.to_string());
         all.sort();
         format!(
-            "{what}, and do not listen to it unless an ACL allows ClusterAction. Set on all nodes: \
-             super.users={}",
+            "{what}, so other nodes reject its requests unless an ACL allows ClusterAction. Set \
+             on all nodes: super.users={}",
             all.join(";")
         )
     })
@@ -107,8 +108,8 @@ fn open_to_all(config: &BrokerConfig, exceptions: &Exceptions) -> Option<String>
     let open: Vec<String> = open.map(ToString::to_string).collect();
     (!open.is_empty()).then(|| {
         format!(
-            "super.users has User:ANONYMOUS, so everybody who reaches {} may do everything, whatever the \
-             ACLs say",
+            "super.users contains User:ANONYMOUS, so any client that can reach {} has full \
+             access, regardless of the ACLs",
             open.join(", ")
         )
     })
@@ -156,16 +157,16 @@ fn nobodies(
         None => format!("Add user_{first}=\"PASSWORD\" to the sasl.jaas.config of a listener"),
         Some(_) if ScramMechanism::ALL.iter().any(|one| scram.is_removed(first, one.code())) => {
             format!(
-                "{first} was removed from the users. If nobody else can make him again, name another user in \
-                 super.users and barnabas.add.scram, and start this node again"
+                "{first} was deleted. If no other user can recreate it, add another user to \
+                 super.users and barnabas.add.scram, and restart this node"
             )
         }
         Some(mechanism) => format!(
-            "Set barnabas.add.scram={mechanism}=[name={first},password=PASSWORD] and start this node again"
+            "Set barnabas.add.scram={mechanism}=[name={first},password=PASSWORD] and restart this node"
         ),
     };
     Some(format!(
-        "super.users: nobody can log in as {}: no listener has such a user. {remedy}",
+        "super.users: no client can authenticate as {}: no listener has such a user. {remedy}",
         all.join(", ")
     ))
 }
@@ -182,14 +183,15 @@ fn has_scram(config: &BrokerConfig, scram: &ScramImage, user: &str) -> bool {
 fn unused(user: &FirstUser, scram: &ScramImage) -> Option<String> {
     let (name, mechanism) = (user.name(), user.mechanism().code());
     let why = match scram.get(name, mechanism) {
-        Some(known) if !user.has_password_of(known) => "has another password by now",
-        None if scram.is_removed(name, mechanism) => "was removed from the users",
+        Some(known) if !user.has_password_of(known) => "now has a different password",
+        None if scram.is_removed(name, mechanism) => "was deleted",
         Some(_) | None => return None,
     };
     Some(format!(
-        "barnabas.add.scram is not used: {name} {why}, and that counts. It changes with kafka-configs.sh \
-         --alter --entity-type users --entity-name {name} --add-config '{}=[password=...]'. If nobody can log in \
-         who may do that, name another user here and in super.users",
+        "barnabas.add.scram is ignored: {name} {why}, and the cluster metadata takes precedence. \
+         Change the user with kafka-configs.sh --alter --entity-type users --entity-name {name} \
+         --add-config '{}=[password=...]'. If no authorized user can authenticate, add another \
+         user here and to super.users",
         user.mechanism().name()
     ))
 }

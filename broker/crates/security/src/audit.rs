@@ -115,7 +115,7 @@ pub fn type_name(kind: ResourceType) -> &'static str {
 
 /// Writes down what was decided. `is_known`, asked about what is denied: the cluster has such a resource, or an ACL
 /// names it.
-#[allow(clippy::if_same_then_else, reason = "lines are counted by their place in the code")]
+#[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
 pub(super) fn note(
     request: &RequestContext,
     operation: Operation,

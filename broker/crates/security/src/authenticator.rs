@@ -248,7 +248,7 @@ impl Authenticator {
     }
 
     /// Says that somebody is not let in, when he begins, and later how often it was. Made-up names hide no user.
-    #[allow(clippy::if_same_then_else, reason = "lines are counted by their place in the code")]
+    #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
     pub fn report(&self, client: &ConnectionInfo, mechanism: &str, refusal: &Refusal) {
         let source = Source {
             address: client.peer.ip(),
@@ -286,7 +286,11 @@ impl Authenticator {
     /// Says how often somebody has been guessed at who gets in now: it may be the one who has guessed.
     fn report_guesses(&self, client: &ConnectionInfo, user: &str) {
         for (source, count) in self.failures.of_user(&shown(user, NAME_CHARS_MAX)) {
-            say_more(&source, count, &format!(", before he got in from {}", client.peer.ip()));
+            say_more(
+                &source,
+                count,
+                &format!(", before a successful authentication from {}", client.peer.ip()),
+            );
         }
     }
 
@@ -333,7 +337,7 @@ impl Authenticator {
 fn say_more(source: &Source, count: u64, then: &str) {
     if count > 0 {
         about(source, || {
-            tracing::warn!("Failed authentication of {source}: {count} times more{then}");
+            tracing::warn!("Failed authentication of {source}: {count} more times{then}");
         });
     }
 }

@@ -74,7 +74,7 @@ fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
         }
         (Command::DeleteTopics { .. }, Outcome::DeleteTopics(results)) => {
             let gone = results.iter().filter(|topic| topic.result.is_ok());
-            let name = |name: &Option<_>| name.as_deref().unwrap_or("without a name").to_owned();
+            let name = |name: &Option<_>| name.as_deref().unwrap_or("(unknown name)").to_owned();
             gone.map(|topic| format!("deleted topic {}", name(&topic.name))).collect()
         }
         (
@@ -85,7 +85,9 @@ fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
             let made: HashSet<_> = made.collect();
             let grown = topics.iter().filter(|topic| made.contains(&topic.name));
             grown
-                .map(|topic| format!("gave topic {} {} partitions", topic.name, topic.count))
+                .map(|topic| {
+                    format!("increased topic {} to {} partitions", topic.name, topic.count)
+                })
                 .collect()
         }
         (Command::AlterConfigs(alter), Outcome::AlterConfigs(results)) if !alter.validate_only => {
@@ -99,8 +101,10 @@ fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
             let made =
                 alter.reassignments.iter().zip(results).filter(|(_, one)| one.result.is_ok());
             made.map(|(one, result)| match &one.replicas {
-                Some(replicas) => format!("moves {} to brokers {replicas:?}", partition(result)),
-                None => format!("took back the move of {}", partition(result)),
+                Some(replicas) => {
+                    format!("started reassigning {} to brokers {replicas:?}", partition(result))
+                }
+                None => format!("cancelled the reassignment of {}", partition(result)),
             })
             .collect()
         }
@@ -110,9 +114,7 @@ fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
                 ElectionType::Unclean => "unclean",
             };
             let elected = results.iter().filter(|one| one.result.is_ok());
-            elected
-                .map(|one| format!("had a leader elected for {} ({how})", partition(one)))
-                .collect()
+            elected.map(|one| format!("elected a leader for {} ({how})", partition(one))).collect()
         }
         _ => changes_of_access(command, outcome),
     }
@@ -146,7 +148,7 @@ fn changes_of_access(command: &Command, outcome: &Outcome) -> Vec<String> {
             done.map(|one| {
                 let quotas = one.ops.iter().map(|(key, value)| match value {
                     Some(value) => format!("{key}={value}"),
-                    None => format!("no {key}"),
+                    None => format!("{key} deleted"),
                 });
                 let quotas = quotas.collect::<Vec<_>>().join(", ");
                 format!("set the quotas of {}: {quotas}", entity(&one.entity))
@@ -154,12 +156,12 @@ fn changes_of_access(command: &Command, outcome: &Outcome) -> Vec<String> {
             .collect()
         }
         (Command::CreateDelegationToken(_), Outcome::CreateDelegationToken(token)) => {
-            vec![format!("made the delegation token {} of {}", token.token_id, token.owner)]
+            vec![format!("created the delegation token {} of {}", token.token_id, token.owner)]
         }
         (Command::ChangeDelegationToken(change), Outcome::ChangeDelegationToken(result)) => {
             let what = match change.change {
                 TokenChange::Renew { .. } => "renewed",
-                TokenChange::Expire { .. } => "limited",
+                TokenChange::Expire { .. } => "changed the expiry of",
                 TokenChange::Remove => "removed",
             };
             if_done(result.is_ok(), format!("{what} the delegation token {}", change.token_id))
@@ -174,13 +176,13 @@ fn changes_of_access(command: &Command, outcome: &Outcome) -> Vec<String> {
             )
         }
         (Command::UnregisterBroker { broker_id }, Outcome::UnregisterBroker(result)) => {
-            if_done(result.is_ok(), format!("took broker {broker_id} out of the cluster"))
+            if_done(result.is_ok(), format!("unregistered broker {broker_id}"))
         }
         (Command::ChangeVoters(VoterChange::Add(voter)), Outcome::ChangeVoters(result)) => {
-            if_done(result.is_ok(), format!("has node {} vote", voter.node_id))
+            if_done(result.is_ok(), format!("added node {} to the voters", voter.node_id))
         }
         (Command::ChangeVoters(VoterChange::Remove(voter)), Outcome::ChangeVoters(result)) => {
-            if_done(result.is_ok(), format!("has node {} vote no more", voter.node_id))
+            if_done(result.is_ok(), format!("removed node {} from the voters", voter.node_id))
         }
         _ => Vec::new(),
     }
@@ -233,7 +235,7 @@ fn configs(change: &ConfigChange) -> String {
             for (key, value) in all {
                 let _ = write!(said, " {key}={}", shown(key, value));
             }
-            said.push_str(" and no others");
+            said.push_str(" (replacing all other configs)");
         }
     }
     said
@@ -246,7 +248,7 @@ fn partition(result: &PartitionResult) -> String {
 fn entity(entity: &QuotaEntity) -> String {
     let part = |(kind, name): &(_, Option<_>)| match name {
         Some(name) => format!("{kind} {name}"),
-        None => format!("{kind} by default"),
+        None => format!("default {kind}"),
     };
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }

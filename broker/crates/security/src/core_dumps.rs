@@ -12,7 +12,7 @@ pub fn leave_none() {
     let mut limit = getrlimit(Resource::Core);
     limit.current = Some(limit.maximum.map_or(LIMIT_BYTES, |maximum| maximum.min(LIMIT_BYTES)));
     if let Err(error) = setrlimit(Resource::Core, limit) {
-        tracing::warn!(%error, "A crash would leave a core dump, which holds secrets");
+        tracing::warn!(%error, "Failed to disable core dumps, which can contain secrets");
     }
 }
 

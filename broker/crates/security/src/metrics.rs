@@ -22,41 +22,41 @@ const OUTCOMES: [Names; 4] = [
     [
         (
             "kafka_server_socket_server_metrics_successful_authentication_rate",
-            "Clients a second that have said who they are.",
+            "Successful authentications per second.",
         ),
         (
             "kafka_server_socket_server_metrics_successful_authentication_total",
-            "Clients that have said who they are.",
+            "Successful authentications.",
         ),
     ],
     [
         (
             "kafka_server_socket_server_metrics_failed_authentication_rate",
-            "Clients a second that were not let in.",
+            "Failed authentications per second.",
         ),
         (
             "kafka_server_socket_server_metrics_failed_authentication_total",
-            "Clients that were not let in.",
+            "Failed authentications.",
         ),
     ],
     [
         (
             "kafka_server_socket_server_metrics_successful_reauthentication_rate",
-            "Clients a second that have said it again.",
+            "Successful re-authentications per second.",
         ),
         (
             "kafka_server_socket_server_metrics_successful_reauthentication_total",
-            "Clients that have said it again.",
+            "Successful re-authentications.",
         ),
     ],
     [
         (
             "kafka_server_socket_server_metrics_failed_reauthentication_rate",
-            "Clients a second that had to say it again and could not.",
+            "Failed re-authentications per second.",
         ),
         (
             "kafka_server_socket_server_metrics_failed_reauthentication_total",
-            "Clients that had to say it again and could not.",
+            "Failed re-authentications.",
         ),
     ],
 ];
@@ -139,17 +139,17 @@ impl AuthorizerMetrics {
         for (name, help, value) in [
             (
                 "kafka_server_plugins_authorization_allowed_rate_per_minute",
-                "Questions a minute that the authorizer has answered by yes.",
+                "Allowed authorization checks per minute.",
                 allowed,
             ),
             (
                 "kafka_server_plugins_authorization_denied_rate_per_minute",
-                "Questions a minute that the authorizer has answered by no.",
+                "Denied authorization checks per minute.",
                 denied,
             ),
             (
                 "kafka_server_plugins_authorization_request_rate_per_minute",
-                "Questions a minute to the authorizer.",
+                "Authorization checks per minute.",
                 allowed + denied,
             ),
             ("kafka_server_plugins_acls_total_count", "Access control entries.", acls as f64),

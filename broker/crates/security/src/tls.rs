@@ -76,7 +76,7 @@ pub struct ClientTls(ArcSwap<ClientConfig>);
 /// Why a certificate gives no principal.
 #[derive(Debug, thiserror::Error)]
 pub enum NoPrincipal {
-    #[error("the client's certificate cannot be read")]
+    #[error("the client's certificate cannot be parsed")]
     Unreadable,
     #[error(transparent)]
     Name(#[from] NoName),

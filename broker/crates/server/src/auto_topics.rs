@@ -134,7 +134,7 @@ async fn submit(controller: ControllerHandle, command: Command, under_way: Under
                     Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
                     // Its client asks again.
                     Err(error) if error.code == ErrorCode::ThrottlingQuotaExceeded => {
-                        tracing::debug!(topic = %topic.name, "Topic is not created yet: {error}");
+                        tracing::debug!(topic = %topic.name, "Automatic topic creation is throttled: {error}");
                     }
                     Err(error) => tracing::warn!(
                         topic = %topic.name, "Topic cannot be created automatically: {error}"

@@ -334,7 +334,11 @@ impl Broker {
         purpose: Purpose,
     ) -> bool {
         let question = (operation, resource.kind());
-        debug_assert!(declares(context.api_key, question), "{} asks {question:?}", context.api_key);
+        debug_assert!(
+            declares(context.api_key, question),
+            "{} checks the undeclared permission {question:?}",
+            context.api_key
+        );
         let authorizer = &self.parts.guards.authorizer;
         authorizer.authorize(context, operation, resource, purpose) == Decision::Allowed
     }

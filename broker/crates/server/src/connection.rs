@@ -77,13 +77,13 @@ pub enum End {
     Shutdown,
     #[error("idle for too long (connections.max.idle.ms)")]
     Idle,
-    #[error("the client has not authenticated in time")]
+    #[error("the client did not authenticate in time")]
     Stranger,
     #[error("a hung disk blocked it")]
     HungDisk,
     #[error(transparent)]
     Late(#[from] Late),
-    #[error("the client does not read its answers")]
+    #[error("the client does not read its responses")]
     SlowReader,
     #[error(
         "the client reads its responses too slowly while other requests wait for memory (queued.max.request.bytes)"

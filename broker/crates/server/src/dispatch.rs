@@ -75,7 +75,7 @@ macro_rules! handlers {
         let resource = handlers!(@resource $kind $request);
         if !$broker.allows(&$context, Operation::$operation, resource) {
             let error_code = resource.denied().into();
-            #[allow(clippy::needless_update, reason = "some answers have nothing else")]
+            #[allow(clippy::needless_update, reason = "some responses have no other fields")]
             let answer = messages::$module::Response { error_code, ..Default::default() };
             return end($broker, &$context, $request_bytes, answer, Asker::Client);
         }
@@ -251,7 +251,7 @@ fn decode<R: Request>(context: &RequestContext, reader: &mut Reader) -> Result<R
     let surplus = reader.remaining();
     if surplus > 0 {
         // Kafka ignores them, and librdkafka sends three after a Metadata request for all topics.
-        tracing::debug!(api = %R::KEY, version, surplus, "Bytes after the end of a request");
+        tracing::debug!(api = %R::KEY, version, surplus, "Ignored trailing bytes after a request");
     }
     Ok(request)
 }

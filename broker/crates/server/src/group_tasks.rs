@@ -65,7 +65,7 @@ async fn tell_share_coordinators(
                 Ok(Err(refusal)) => refusal.to_string(),
                 Err(_) => "the request timed out".to_owned(),
             };
-            tracing::warn!(share = %key, "The share coordinator does not let a group begin: {why}");
+            tracing::warn!(share = %key, "Failed to initialize the share partition: {why}");
             None
         });
     }

@@ -92,7 +92,7 @@ impl Obstacles {
 
 impl fmt::Display for Obstacles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this data cannot be taken over; nothing was changed:")?;
+        f.write_str("this data cannot be imported; nothing was changed:")?;
         for obstacle in self.0.iter().take(OBSTACLES_SHOWN) {
             write!(f, "\n  - {obstacle}")?;
         }
@@ -118,8 +118,8 @@ impl Import {
         }
         plan.carry_out(&*fs)?;
         Ok(format!(
-            "{report}Imported. Kafka must not be started on this directory while Barnabas uses it; \
-             docs/MOVING-IN.md tells what a way back would lose.\n"
+            "{report}Imported. Kafka must not be started on this directory while Barnabas uses \
+             it; docs/MOVING-IN.md explains what a rollback would lose.\n"
         ))
     }
 
@@ -256,8 +256,8 @@ pub fn plan(fs: &dyn Fs, source: &Source) -> Result<Plan, Obstacles> {
     let found = partitions::locate(fs, &directories, &mut image, &mut obstacles)?;
     if let Some(stray) = found.strays.iter().find(|path| is_unused && is_partition(path)) {
         obstacles.0.push(format!(
-            "the metadata is newly formatted, but {} is there: Kafka, too, would not serve it. Bring \
-             back the metadata that knows its topic, or move the folder away",
+            "the metadata is newly formatted, but {} exists, and Kafka would not serve it either. \
+             Restore the metadata that contains its topic, or move the folder elsewhere",
             stray.display()
         ));
     }
@@ -288,7 +288,9 @@ impl Plan {
         // Kafka may have come and gone before the last lock was taken.
         let now = witness::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
         if now != self.witness {
-            return Err("Kafka has run meanwhile; nothing was changed: try again".to_owned());
+            return Err(
+                "Kafka has run during the import; nothing was changed: try again".to_owned()
+            );
         }
         let witness = (witness::WITNESS_FILE, self.witness.as_bytes());
         controller::import::write(&self.metadata_dir, &self.image, witness)

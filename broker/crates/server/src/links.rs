@@ -33,7 +33,7 @@ pub async fn ask_leader<R: Request>(
         () = node.connectivity.until_unreachable(leader) => return Err(ErrorCode::NetworkException),
     };
     answer.map_err(|error| {
-        tracing::debug!(leader, api = %R::KEY, %error, "A leader was not reached");
+        tracing::debug!(leader, api = %R::KEY, %error, "Failed to reach a partition leader");
         ErrorCode::NetworkException
     })
 }

@@ -102,7 +102,7 @@ mod tests {
 
     impl Gauges for Fixed {
         fn collect(&self, out: &mut Exposition) {
-            out.gauge("kafka_brokers", "Brokers there are.", &[], 1.0);
+            out.gauge("kafka_brokers", "Number of brokers.", &[], 1.0);
         }
     }
 

@@ -64,16 +64,16 @@ pub struct NetContext {
 /// Which limit a connection meets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooManyConnections {
-    #[error("there are {0} connections already (max.connections)")]
+    #[error("the broker already has {0} connections (max.connections)")]
     Broker(usize),
-    #[error("this address has {0} connections already (max.connections.per.ip)")]
+    #[error("this address already has {0} connections (max.connections.per.ip)")]
     Ip(usize),
-    #[error("this address makes them too fast (its quota, connection_creation_rate)")]
+    #[error("this address exceeds its connection_creation_rate quota")]
     Rate,
-    #[error("the open files that are left are kept for logs and other nodes (ulimit -n)")]
+    #[error("the remaining file descriptors are reserved for logs and other nodes (ulimit -n)")]
     Descriptors,
     #[error(
-        "{0} connections of this address have yet to log in, and few open files are left (ulimit -n)"
+        "this address has {0} unauthenticated connections, and few file descriptors are left (ulimit -n)"
     )]
     Strangers(usize),
 }

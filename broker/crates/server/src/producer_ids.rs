@@ -84,7 +84,7 @@ impl ProducerIds {
         match self.controller.submit(command).await? {
             Outcome::AllocateProducerIds(block) => block.map_err(NoProducerId::Refused),
             other => {
-                let why = format!("it gave the answer to another command: {other:?}");
+                let why = format!("the outcome does not match the command: {other:?}");
                 Err(ControllerError::Internal(why).into())
             }
         }

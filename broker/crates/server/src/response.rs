@@ -192,7 +192,9 @@ impl Response {
             let slot = regions.get(splice.slot as usize).map(Vec::as_slice).unwrap_or_default();
             let len: usize = slot.iter().map(|region| region.len).sum();
             if len != splice.len {
-                return Err(io::Error::other("a response and its records disagree"));
+                return Err(io::Error::other(
+                    "the record length in the response does not match its file regions",
+                ));
             }
             for region in slot {
                 output.push_region(region.clone())?;
@@ -212,7 +214,7 @@ pub enum Fault {
     Decode { api: ApiKey, version: i16, error: DecodeError },
     #[error("{api} version {version} is not supported")]
     NotServed { api: ApiKey, version: i16 },
-    #[error("the answer to {api} version {version} cannot be encoded: {error}")]
+    #[error("failed to encode the {api} response, version {version}: {error}")]
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("the handler of {api} version {version} panicked")]
     Panic { api: ApiKey, version: i16 },
@@ -227,11 +229,11 @@ pub enum Fault {
     )]
     Overloaded { api: ApiKey },
     /// A Produce with acks=0 failed: closing the connection is all that can be said.
-    #[error("a request without an answer failed")]
+    #[error("a Produce request with acks=0 failed")]
     NothingToSay,
     #[error(transparent)]
     Unexpected(#[from] Unexpected),
     /// The client has not authenticated. What he is told leaves first.
-    #[error("the client is refused")]
+    #[error("the client was rejected")]
     Refused(Option<Response>),
 }

@@ -251,8 +251,8 @@ mod tests {
         let beyond = budget.reserve(100 * all).await;
         assert!(beyond.is_beyond);
         assert!(!is_ready(budget.reserve(1)).await);
-        assert!(is_ready(budget.buffer()).await, "small requests have room of their own");
-        assert!(!budget.is_wanted(), "nobody waits any more");
+        assert!(is_ready(budget.buffer()).await, "small requests have their own budget");
+        assert!(!budget.is_wanted(), "no waiter is left");
         let mut waiting = Box::pin(budget.reserve(1));
         assert!(!is_ready(&mut waiting).await && budget.is_wanted());
         drop(waiting);

@@ -62,16 +62,18 @@ impl Foreign {
     pub fn advice(self) -> &'static str {
         match self {
             Foreign::Tls => {
-                "a TLS client on a listener without TLS: set security.protocol=PLAINTEXT there, or \
-                 SASL_PLAINTEXT"
+                "a TLS client connected to a listener without TLS: set \
+                 security.protocol=PLAINTEXT or SASL_PLAINTEXT on the client"
             }
             Foreign::Plaintext => {
-                "a client without TLS on a listener with TLS: set security.protocol=SSL there, or \
-                 SASL_SSL"
+                "a client without TLS connected to a TLS listener: set security.protocol=SSL or \
+                 SASL_SSL on the client"
             }
             Foreign::Http => "an HTTP client on a Kafka port",
-            Foreign::Proxy => "a PROXY protocol header: switch it off in the load balancer",
-            Foreign::Unknown => "something that is not TLS on a listener with TLS",
+            Foreign::Proxy => {
+                "a PROXY protocol header is not supported: disable it in the load balancer"
+            }
+            Foreign::Unknown => "a client sent non-TLS data to a TLS listener",
         }
     }
 }

@@ -428,7 +428,10 @@ mod tests {
         }
         let uncharged = clients.len() * UNCHARGED_BYTES_MAX;
         assert!(taken <= budget.room_bytes() + uncharged, "{taken} bytes");
-        assert!(Output::default().charge(1 << 20, &budget), "who has read everything gets more");
+        assert!(
+            Output::default().charge(1 << 20, &budget),
+            "a client without unread responses must get the next one"
+        );
         drop(clients);
         assert_eq!(budget.used_bytes(), 0);
     }

@@ -23,11 +23,10 @@ const JUDGED_EVERY: Duration = Duration::from_secs(1);
 /// Why a frame that has begun loses its memory, and its client the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Late {
-    #[error("a request has begun and did not arrive in time")]
+    #[error("a partial request was not completed in time")]
     Overdue,
     #[error(
-        "a request has begun and does not go on, while others wait for memory \
-         (queued.max.request.bytes)"
+        "a partial request stalled while other connections wait for memory (queued.max.request.bytes)"
     )]
     InTheWay,
 }

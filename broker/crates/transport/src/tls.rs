@@ -236,7 +236,7 @@ impl TlsStream {
         let said =
             SCRATCH.with_borrow_mut(|scratch| self.seal(Outgoing::Goodbye, &mut scratch.wire));
         if let Err(error) = said.and(self.flush()) {
-            tracing::trace!("The end of a TLS connection was not said: {error}");
+            tracing::trace!("Failed to send TLS close_notify: {error}");
         }
     }
 }

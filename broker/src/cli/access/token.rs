@@ -76,9 +76,7 @@ impl Tokens {
     ) -> Result<Self, String> {
         const URL: &str = "sasl.oauthbearer.token.endpoint.url";
         let url = value(URL).ok_or_else(|| {
-            format!(
-                "OAUTHBEARER needs {URL}: where tokens are fetched, or file:// and where one lies"
-            )
+            format!("OAUTHBEARER requires {URL}: the token endpoint, or a file:// URL of a token")
         })?;
         let extension = |name: &str| {
             let key = name.strip_prefix("extension_")?;
@@ -93,7 +91,7 @@ impl Tokens {
             value(key).map(str::to_owned).or(jaas.option(option).map(str::to_owned))
         };
         let needed = |key: &str, option: &str| {
-            either(key, option).ok_or_else(|| format!("OAUTHBEARER needs {key}"))
+            either(key, option).ok_or_else(|| format!("OAUTHBEARER requires {key}"))
         };
         let id = needed("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
         let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
@@ -111,7 +109,7 @@ impl Tokens {
         let (token, expires_in) = match &self.source {
             Source::File(path) => {
                 let read = std::fs::read_to_string(path);
-                let why = |error| format!("no token is in {}: {error}", path.display());
+                let why = |error| format!("cannot read a token from {}: {error}", path.display());
                 (read.map_err(why)?.trim().to_owned(), None)
             }
             Source::Provider(provider) => {
@@ -161,14 +159,18 @@ impl Tokens {
             }
         };
         if let Err(error) = std::thread::Builder::new().spawn(renew) {
-            complain(&format!("this ends with its token, since there can be no other: {error}"));
+            complain(&format!(
+                "cannot start the token refresh, so this command will fail when its token expires: {error}"
+            ));
         }
     }
 }
 
 impl Provider {
     fn ask(&self) -> Result<Answer, String> {
-        let why = |error: &dyn std::fmt::Display| format!("{} gives no token: {error}", self.url);
+        let why = |error: &dyn std::fmt::Display| {
+            format!("cannot fetch a token from {}: {error}", self.url)
+        };
         let grant = ("grant_type", "client_credentials");
         let scope = self.scope.as_deref().map(|scope| ("scope", scope));
         let request = self.agent.post(&self.url).header("Authorization", &self.authorization);
@@ -182,7 +184,7 @@ impl Provider {
 /// The client's secret stays out of logs.
 impl std::fmt::Debug for Provider {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Provider").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("TokenEndpoint").field("url", &self.url).finish_non_exhaustive()
     }
 }
 

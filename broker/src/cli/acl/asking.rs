@@ -35,7 +35,7 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
         // To find out which ACL would allow it needs this one.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(Failure::new(
-                "it does not show its ACLs: who asks needs one with --operation Describe --cluster",
+                "not authorized to list ACLs: you need an ACL with --operation Describe --cluster",
             ));
         }
         Err(error) => return Err(error.into()),

@@ -195,10 +195,10 @@ impl RemoveArgs {
             });
             if doomed.is_empty() {
                 return Err(Failure::new(
-                    "there is no such ACL; barnabas acl list shows those that there are",
+                    "no matching ACLs; run barnabas acl list to see the existing ones",
                 ));
             }
-            if self.consent.ask(&shown(&doomed), &self.output, "Take these back?")? {
+            if self.consent.ask(&shown(&doomed), &self.output, "Remove these ACLs?")? {
                 let exactly: Vec<_> = doomed.iter().map(acls::exactly).collect();
                 acls::remove(&cluster, &exactly).await?;
             }

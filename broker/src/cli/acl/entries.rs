@@ -80,7 +80,7 @@ fn code(words: &[&str], text: &str) -> Option<i8> {
 
 /// Kafka's number for an operation.
 pub(in crate::cli) fn operation(name: &str) -> Result<i8, String> {
-    code(OPERATIONS, name).ok_or_else(|| format!("there is no operation {name}"))
+    code(OPERATIONS, name).ok_or_else(|| format!("unknown operation {name}"))
 }
 
 impl Resources {
@@ -154,9 +154,7 @@ impl Entries {
             named.extend(code(RESOURCE_TYPES, "CLUSTER").map(|kind| (kind, CLUSTER_NAME.into())));
         }
         if named.is_empty() {
-            return Err(
-                "--topic, --group, --cluster or another one says what it is about".to_owned()
-            );
+            return Err("specify a resource, such as --topic, --group or --cluster".to_owned());
         }
         let is_role = self.producer || self.consumer;
         let mut all = Vec::new();

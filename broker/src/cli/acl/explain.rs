@@ -42,7 +42,7 @@ pub(super) struct Question {
 pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool, String) {
     let (acls, super_users, everyone) = match known {
         Known::NoAuthorizer => {
-            let said = "Yes: authorizer.class.name is not set, so everybody may do everything.\n";
+            let said = "Yes: authorizer.class.name is not set, so all operations are allowed.\n";
             return (true, said.to_owned());
         }
         Known::Acls { acls, super_users, everyone_if_no_acl_found } => {
@@ -60,9 +60,7 @@ pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool
     let may = rule.decision() == Decision::Allowed;
     if !may && question.is_of_writers(&exceptions, &index) {
         let who = &question.principal;
-        let said = format!(
-            "Yes: {who} may write to a topic, and who may do that may do it idempotently.\n"
-        );
+        let said = format!("Yes: {who} may write to a topic, which implies IdempotentWrite.\n");
         return (true, said);
     }
     let mut said = answer(question, rule);
@@ -73,7 +71,7 @@ pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool
         return (may, said);
     }
     if let Rule::Acl(acl) = rule {
-        let _ = write!(said, "To take that back:\n  {}\n", command(acl, "remove", broker));
+        let _ = write!(said, "To remove that ACL:\n  {}\n", command(acl, "remove", broker));
         return (may, said);
     }
     let him = question.principal.to_string();
@@ -86,11 +84,13 @@ pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool
         .for_each(|hint| said.push_str(&hint));
     let _ = write!(said, "To allow it:\n  {}\n", command(&question.wanted(), "add", broker));
     if super_users.is_none() {
-        said.push_str("He may if he is one of super.users: this broker does not tell.\n");
+        said.push_str(
+            "It is allowed if the user is in super.users, which this broker does not reveal.\n",
+        );
     }
     if everyone.is_none() && found == Found::NoAcl {
         said.push_str(
-            "So may everybody if allow.everyone.if.no.acl.found is true: this broker does not tell.\n",
+            "It is also allowed if allow.everyone.if.no.acl.found is true, which this broker does not reveal.\n",
         );
     }
     (may, said)
@@ -106,15 +106,15 @@ fn answer(question: &Question, rule: Rule<'_>) -> String {
     match rule {
         Rule::SuperUser => format!("Yes: {principal} is one of super.users.\n"),
         Rule::DefaultAllow => format!(
-            "Yes: {principal} may {what}, like everybody: no ACL speaks of it, and \
+            "Yes: {principal} may {what} because the resource has no ACLs and \
              allow.everyone.if.no.acl.found is true.\n"
         ),
         Rule::Acl(acl) if acl.permission_type == ALLOW => {
-            format!("Yes: {principal} may {what}, by the ACL\n  {}\n", arguments(acl))
+            format!("Yes: {principal} may {what} because of this ACL:\n  {}\n", arguments(acl))
         }
         Rule::Acl(acl) => {
             format!(
-                "No: {principal} may not {what}, whatever else allows it, by the ACL\n  {}\n",
+                "No: {principal} may not {what} because this deny ACL overrides any allow ACL:\n  {}\n",
                 arguments(acl)
             )
         }
@@ -173,19 +173,19 @@ impl Question {
         let why = if with(&|acl| acl.principal = wanted.principal.clone()) {
             format!("is for {}", acl.principal)
         } else if with(&|acl| acl.host = wanted.host.clone()) {
-            format!("counts only from {}", acl.host)
+            format!("only applies to host {}", acl.host)
         } else if with(&|acl| acl.operation = wanted.operation) {
             format!("allows {} only", operation_name(acl.operation))
         } else if acl.pattern_type == PREFIXED && with(&|acl| acl.pattern_type = LITERAL) {
             // Only `*` speaks of more when it is literal.
-            "speaks of names that begin with an asterisk; for all names leave out --prefixed"
+            "matches names that start with an asterisk; omit --prefixed to match all names"
                 .to_owned()
         } else if acl.pattern_type == LITERAL && with(&|acl| acl.pattern_type = PREFIXED) {
-            format!("speaks of {prefix} alone; for all that begin so it needs --prefixed")
+            format!("only matches the exact name {prefix}; add --prefixed to match it as a prefix")
         } else {
             return None;
         };
-        Some(format!("This ACL nearly does, but it {why}:\n  {}\n", arguments(acl)))
+        Some(format!("This ACL nearly allows it, but it {why}:\n  {}\n", arguments(acl)))
     }
 
     /// Who may read a topic and no group at all cannot consume it as most do.
@@ -201,7 +201,7 @@ impl Question {
             ..self.wanted()
         };
         format!(
-            "To consume it as a group, he needs Read on that group too, and has it on none:\n  {}\n",
+            "To consume in a group, the user also needs Read on the group, but has it on no group:\n  {}\n",
             command(&any, "add", broker)
         )
     }

@@ -14,12 +14,9 @@ use super::{PlaceArgs, Progress};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
 
-const EXAMPLES: &str = "\
-Examples:
-  barnabas bench consume letters
-      All that is in letters now.
-  barnabas bench consume -p 4 -z lz4
-      500,000 records that are written for this, compressed, to four partitions.";
+const EXAMPLES: &str = "Examples:\n  barnabas bench consume letters\n      Read all records that are currently in \
+     the topic letters.\n  barnabas bench consume -p 4 -z lz4\n      Write 500,000 compressed \
+     records to four partitions, then read them.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

@@ -18,12 +18,9 @@ use crate::cli::produce::batches::BatchArgs;
 use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
 
-const EXAMPLES: &str = "\
-Examples:
-  barnabas bench latency
-      2,000 records at 500 a second, each acknowledged by all replicas that are in sync.
-  barnabas bench latency letters --acks 1 -o json
-      On a topic that others use too; the records stay there.";
+const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 records at 500 per second with \
+     acks=all.\n  barnabas bench latency letters --acks 1 -o json\n      Use an existing topic. \
+     The benchmark records remain in it.";
 
 /// Before the letters of a record stand the number of the run and its own.
 const MARK_BYTES: u32 = 16;
@@ -124,7 +121,9 @@ impl LatencyArgs {
             let fetched = consumer.next().await?.unwrap_or_default();
             let now = Instant::now();
             if now - last > self.place.cluster.patience() {
-                return Err(Failure::new(format!("{left} records have not come back")));
+                return Err(Failure::new(format!(
+                    "timed out waiting to consume the remaining {left} records"
+                )));
             }
             for mut reader in fetched.iter().map(|one| one.records()) {
                 while let Some(record) =

@@ -14,12 +14,9 @@ use crate::cli::produce::batches::BatchArgs;
 use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
 
-const EXAMPLES: &str = "\
-Examples:
-  barnabas bench produce
-      500,000 records of 1,000 bytes to one partition.
-  barnabas bench produce -n 50000 --rate 5000 --size 200 --acks 1
-      How long a record waits for its leader at 5,000 a second.";
+const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000 records of 1,000 bytes to one \
+     partition.\n  barnabas bench produce -n 50000 --rate 5000 --size 200 --acks 1\n      Measure \
+     the acks=1 latency at 5,000 records per second.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

@@ -30,7 +30,7 @@ impl Away {
         let gone: Vec<i32> = gone.map(|(id, _)| *id).collect();
         if is_new && gone.is_empty() {
             complain(&format!(
-                "waiting for broker {}, which is away, for up to {} s",
+                "broker {} is offline; waiting up to {} s for it to return",
                 ids(missed),
                 patience.as_secs_f32()
             ));

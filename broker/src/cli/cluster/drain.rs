@@ -98,12 +98,12 @@ impl DrainArgs {
             let others = now.brokers.iter().filter(|one| one.id != self.broker).count();
             let leaving = Leaving::of(self.broker, &now);
             if others == 0 {
-                return Err(Failure::new("no other broker runs that could take what it has"));
+                return Err(Failure::new("no other broker is running to take over the replicas"));
             }
             if let Some(away) = self.also_away(&leaving, &now) {
                 return Err(Failure::new(format!(
-                    "broker {away} does not run, and without both there would be too few replicas: start it first, or, \
-                     if it is gone for good, drain it first"
+                    "broker {away} is also offline, and too few replicas would remain without \
+                     both; start it first, or drain it first if it is permanently gone"
                 )));
             }
             self.check_replication_factor(&leaving, &now, others)?;
@@ -121,7 +121,7 @@ impl DrainArgs {
                 self.throttle.lift(cluster, &moved).await?;
                 return Ok(Drained::Except(leaving.staying));
             }
-            let question = format!("Move this away from broker {}?", self.broker);
+            let question = format!("Move these replicas off broker {}?", self.broker);
             if !is_agreed && !self.consent.ask(&shown, &self.output, &question)? {
                 return Ok(Drained::Planned);
             }
@@ -175,7 +175,7 @@ impl DrainArgs {
         let topics: BTreeSet<&str> = staying.iter().map(|one| &*one.topic).collect();
         let topics = Vec::from_iter(topics).join(" and ");
         complain(&if topics.is_empty() {
-            format!("broker {broker} has no partitions any more")
+            format!("broker {broker} has no partitions left")
         } else {
             format!(
                 "broker {broker} still has replicas of {topics}; stop it, then run barnabas cluster drain \
@@ -201,8 +201,9 @@ impl DrainArgs {
             let gone = away.look(&missed, patience, Instant::now());
             if !gone.is_empty() {
                 return Err(Failure::new(format!(
-                    "broker {broker} is still needed, since node {} is away: start that again, and barnabas cluster \
-                     status --can-stop {broker} says when broker {broker} can go",
+                    "broker {broker} is still needed because node {} is offline; start that node, \
+                     then run barnabas cluster status --can-stop {broker} to check when broker \
+                     {broker} can be stopped",
                     ids(&gone)
                 )));
             }

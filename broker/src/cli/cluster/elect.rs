@@ -56,7 +56,7 @@ impl ElectArgs {
             let elected: Vec<Elected> =
                 partitions.iter().filter_map(|one| self.change(&now, one)).collect();
             let is_wanted = if self.unclean && !elected.is_empty() {
-                let question = "Have them lead, and lose what only others have?";
+                let question = "Elect out-of-sync replicas and lose the records that they lack?";
                 self.consent.ask(&elected, &self.output, question)?
             } else {
                 self.consent.tell(&elected, &self.output)?

@@ -129,12 +129,13 @@ pub(super) async fn wait(
         let gone = away.look(&missed, patience, Instant::now());
         if !gone.is_empty() {
             return Err(Failure::new(format!(
-                "{left} of {all} partitions have not moved, and broker {} is away that is needed for it: start it \
-                 again and they go on, or barnabas cluster reassign --cancel leaves them where they were",
+                "{left} of {all} partitions are still being reassigned because broker {} is \
+                 offline; start it to let them finish, or undo them with barnabas cluster \
+                 reassign --cancel",
                 ids(&gone)
             )));
         }
-        draw(&format!("{} of {all} partitions moved", all - left));
+        draw(&format!("{} of {all} partitions reassigned", all - left));
         sleep(WAIT_INTERVAL).await;
     }
 }
@@ -143,10 +144,11 @@ impl From<PlanError> for Failure {
     fn from(error: PlanError) -> Self {
         let advice = match &error {
             PlanError::NoSuchBroker(_) => {
-                "barnabas cluster status shows those that there are".to_owned()
+                "run barnabas cluster status to list the brokers".to_owned()
             }
             PlanError::TooFewBrokers { partition, .. } => format!(
-                "start another one, or let it have fewer: barnabas cluster reassign {} --replicas N",
+                "start another broker, or lower the replication factor with barnabas cluster \
+                 reassign {} --replicas N",
                 partition.topic
             ),
         };

@@ -29,19 +29,19 @@ impl QuorumArgs {
 impl Shown for Quorum {
     fn text(&self) -> String {
         let mut out = String::new();
-        let leader = self.leader.map_or("nobody".to_owned(), |id| format!("node {id}"));
+        let leader = self.leader.map_or("none".to_owned(), |id| format!("node {id}"));
         // Writing to a string cannot fail.
         let _ = writeln!(
             out,
-            "Led by {leader} in epoch {}, {} entries of metadata\n",
+            "Leader: {leader}, epoch {}, {} metadata entries\n",
             self.leader_epoch, self.high_watermark
         );
         let voters = self.voters.iter().map(|one| (one, standing(self.leader, one)));
         let observers = self.observers.iter().map(|one| {
-            let state = if one.is_heard() { "observes".to_owned() } else { standing(None, one) };
+            let state = if one.is_heard() { "observer".to_owned() } else { standing(None, one) };
             (one, state)
         });
-        let mut rows = vec![heading(&["NODE", "VOTES", "STATE", "BEHIND", "LAST HEARD"])];
+        let mut rows = vec![heading(&["NODE", "VOTER", "STATE", "LAG", "LAST CONTACT"])];
         rows.extend(voters.chain(observers).enumerate().map(|(at, (one, state))| {
             let votes = if at < self.voters.len() { "yes" } else { "no" };
             let heard = one.silent_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ago"));

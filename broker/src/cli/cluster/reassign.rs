@@ -67,13 +67,15 @@ impl FromStr for Brokers {
         }
         let ids = text.split(',').map(|id| id.trim().parse());
         let ids: Result<BTreeSet<i32>, _> = ids.collect();
-        ids.map(Self::These).map_err(|_| format!("{text} is neither \"all\" nor ids such as 1,2,3"))
+        ids.map(Self::These).map_err(|_| {
+            format!("invalid value {text}; expected \"all\" or broker IDs such as 1,2,3")
+        })
     }
 }
 
 fn at_least_one(text: &str) -> Result<usize, String> {
     let count = text.parse().ok().filter(|count| *count > 0);
-    count.ok_or_else(|| format!("{text} is no number of replicas"))
+    count.ok_or_else(|| format!("invalid replication factor {text}; expected a positive integer"))
 }
 
 impl ReassignArgs {
@@ -117,11 +119,11 @@ impl ReassignArgs {
         let (planned, shown) =
             moving::plan(cluster, now, partitions, &goal, self.replicas, &self.racks).await?;
         if planned.is_empty() {
-            complain("nothing has to move");
+            complain("no partitions need to be reassigned");
             self.output.show(&shown)?;
             return Ok(false);
         }
-        let goes_on = self.consent.ask(&shown, &self.output, "Move this?")?;
+        let goes_on = self.consent.ask(&shown, &self.output, "Start these reassignments?")?;
         if goes_on {
             self.throttle.apply(cluster, now, &planned).await?;
             moving::begin(cluster, &planned).await?;
@@ -139,8 +141,8 @@ impl ReassignArgs {
         let mut holders = partitions.iter().filter_map(|one| now.replicas.get(one)).flatten();
         match holders.find(|id| !ids.contains(id)) {
             Some(away) => Err(Failure::new(format!(
-                "broker {away} does not run; start it first, or name the brokers to use: what it has is then copied \
-                 to them"
+                "broker {away} is offline; start it first, or list the target brokers explicitly \
+                 to copy its replicas to them"
             ))),
             None => Ok(ids),
         }

@@ -51,24 +51,24 @@ impl Stopping {
             return;
         }
         if absent.is_empty() {
-            self.losses.push("the controllers have no majority without it".to_owned());
+            self.losses.push("the controller quorum has no majority without it".to_owned());
             return;
         }
         let absent = ids(absent.iter().map(|voter| &voter.id));
         self.reasons.push(format!(
-            "the controllers would have no majority, because of {absent}, which is silent or behind"
+            "the controller quorum would lose its majority, because node {absent} is offline or lagging"
         ));
     }
 
     fn look_at_partitions(&mut self, view: &ClusterView) {
         let here = || view.partitions.iter().filter(|one| one.replicas.contains(&self.node));
         let short = listed(here().filter(|one| self.is_short(one)).map(|one| {
-            format!("{} (in sync: {}, needed: {})", one.name(), ids(&one.isr), one.needed())
+            format!("{} (ISR: {}, min ISR: {})", one.name(), ids(&one.isr), one.needed())
         }));
         let lost =
             listed(here().filter(|one| self.others(one) < one.needed()).map(|one| one.name()));
         if let Some(short) = short {
-            self.reasons.push(format!("too few replicas would stay in sync of {short}"));
+            self.reasons.push(format!("too few in-sync replicas would remain for {short}"));
         } else if let Some(lost) = lost {
             self.losses.push(format!("there are not enough other replicas of {lost}"));
         }
@@ -94,7 +94,7 @@ impl Stopping {
         };
         if !losses.is_empty() {
             let losses = losses.join("; ");
-            text += &format!("Until it is back, some things stand still: {losses}.\n");
+            text += &format!("Availability is reduced until it is back: {losses}.\n");
         }
         text
     }

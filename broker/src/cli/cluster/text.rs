@@ -47,8 +47,8 @@ fn verdict(view: &ClusterView) -> String {
     let total = view.partitions.len();
     let counts = [
         (count(|one| one.leader.is_none()), "without a leader"),
-        (count(PartitionView::is_under_min_isr), "with too few replicas in sync for acks=all"),
-        (count(PartitionView::is_under_replicated), "with a replica that is not in sync"),
+        (count(PartitionView::is_under_min_isr), "under min ISR"),
+        (count(PartitionView::is_under_replicated), "under-replicated"),
     ];
     let mut said: Vec<String> = Vec::new();
     if view.quorum.leader.is_none() {
@@ -66,7 +66,8 @@ fn verdict(view: &ClusterView) -> String {
 
 /// A line for each node, be it broker, controller or both.
 fn nodes(view: &ClusterView) -> Vec<Row> {
-    let heads = ["NODE", "ADDRESS", "RACK", "BROKER", "CONTROLLER", "LEADS", "REPLICAS", "IN SYNC"];
+    let heads =
+        ["NODE", "ADDRESS", "RACK", "BROKER", "CONTROLLER", "LEADERS", "REPLICAS", "IN SYNC"];
     let mut rows = vec![heads.map(str::to_owned).to_vec()];
     let mut members: BTreeMap<i32, Option<String>> =
         view.brokers.iter().map(|broker| (broker.id, None)).collect();
@@ -88,7 +89,7 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
                 (true, _) => "fenced".to_owned(),
                 // Nobody would have noticed that it stopped.
                 (false, None) => "unknown".to_owned(),
-                (false, Some(_)) => "serves".to_owned(),
+                (false, Some(_)) => "online".to_owned(),
             })),
             or_none(controller),
             count(&|one| one.leader == Some(id)),
@@ -106,15 +107,15 @@ pub(super) fn standing(leader: Option<i32>, voter: &Member) -> String {
     }
     match (leader, voter.silent_ms) {
         (None, _) => "unknown".to_owned(),
-        (Some(_), Some(_)) if voter.is_heard() && voter.is_current() => "follows".to_owned(),
+        (Some(_), Some(_)) if voter.is_heard() && voter.is_current() => "follower".to_owned(),
         (Some(_), Some(_)) if voter.is_heard() => format!("{} entries behind", voter.behind),
-        (Some(_), Some(silent_ms)) => format!("silent for {} s", silent_ms / 1000),
-        (Some(_), None) => "silent".to_owned(),
+        (Some(_), Some(silent_ms)) => format!("no contact for {} s", silent_ms / 1000),
+        (Some(_), None) => "no contact".to_owned(),
     }
 }
 
 fn partitions(lacking: &[&PartitionView]) -> Vec<Row> {
-    let heads = ["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "NEEDED", "NOT IN SYNC"];
+    let heads = ["PARTITION", "LEADER", "REPLICAS", "ISR", "MIN ISR", "OUT OF SYNC"];
     let mut rows = vec![heads.map(str::to_owned).to_vec()];
     let (internal, own): (Vec<_>, Vec<_>) =
         lacking.iter().copied().partition(|one| one.is_internal);
@@ -149,7 +150,7 @@ fn partition(one: &PartitionView) -> Row {
 /// The partitions of an internal topic, of which nobody wants to read one by one.
 fn together(topic: &str, lacking: &[&PartitionView]) -> Row {
     let is_led = lacking.iter().all(|one| one.leader.is_some());
-    let leader = if is_led { "-" } else { "none of some" };
+    let leader = if is_led { "-" } else { "some offline" };
     let missing: BTreeSet<i32> = lacking.iter().flat_map(|one| one.missing()).collect();
     let name = format!("{topic} ({})", lacking.len());
     let same = || "-".to_owned();

@@ -35,7 +35,9 @@ impl FromStr for Throttle {
         }
         let bytes = quota::amount(text)? as u64;
         if bytes == 0 {
-            return Err("nothing would move; say how many bytes a second, as 50M is".to_owned());
+            return Err(
+                "the rate must be positive; specify bytes per second, such as 50M".to_owned()
+            );
         }
         Ok(Self::BytesPerSecond(bytes))
     }
@@ -50,7 +52,7 @@ impl ThrottleArgs {
     pub(super) fn remind(&self) {
         if self.limits() {
             complain(
-                "the limit stays until barnabas cluster reassign --throttle none takes it away",
+                "the throttle remains in effect; remove it with barnabas cluster reassign --throttle none",
             );
         }
     }

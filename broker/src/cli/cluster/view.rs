@@ -76,8 +76,8 @@ impl ClusterView {
         let shared = by_address.iter().filter(|(_, ids)| ids.len() > 1);
         advice.extend(shared.map(|(address, ids)| {
             format!(
-                "Brokers {ids:?} all tell clients that they are {address}. Give each an address of its \
-                 own in advertised.listeners."
+                "Brokers {ids:?} all advertise the same address {address}. Give each a unique \
+                 address in advertised.listeners."
             )
         }));
         advice

@@ -33,7 +33,7 @@ impl CheckArgs {
         if said.errors.is_empty() {
             return Ok(());
         }
-        Err(Failure::new("a node does not start with this; mend the errors first"))
+        Err(Failure::new("a node would not start with this configuration; fix the errors above"))
     }
 }
 
@@ -42,6 +42,6 @@ impl Shown for Said {
         let errors = self.errors.iter().map(|said| format!("error: {said}\n"));
         let warnings = self.warnings.iter().map(|said| format!("warning: {said}\n"));
         let text: String = errors.chain(warnings).collect();
-        if text.is_empty() { "Nothing is wrong with it.\n".to_owned() } else { text }
+        if text.is_empty() { "No problems found.\n".to_owned() } else { text }
     }
 }

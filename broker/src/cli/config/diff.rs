@@ -49,7 +49,7 @@ impl DiffArgs {
                     if self.broker.is_empty() { cluster.brokers() } else { self.broker.clone() };
                 if self.broker.is_empty() {
                     for id in away::missed(&cluster).await? {
-                        complain(&format!("broker {id} is away, and left out"));
+                        complain(&format!("skipping broker {id}, which is offline"));
                     }
                 }
                 resources.extend(ids.into_iter().map(Resource::Broker));
@@ -65,7 +65,7 @@ impl DiffArgs {
         if let Some(file) = &self.file {
             let sources = Sources { file: Some(file.clone()), environment, ..Sources::default() };
             let loaded = BrokerConfig::load(&sources).map_err(|error| {
-                Failure::new(format!("{error}; barnabas config check says all that is wrong"))
+                Failure::new(format!("{error}; run barnabas config check to see all errors"))
             })?;
             let configs = describe::broker(&loaded.config).into_iter();
             let values = configs.map(|one| (one.name, one.value)).collect();
@@ -73,7 +73,7 @@ impl DiffArgs {
         }
         if compared.len() < 2 {
             return Err(Failure::usage(
-                "one alone differs from nothing; name another --broker or --topic, or a --file",
+                "nothing to compare with; add another --broker or --topic, or a --file",
             ));
         }
         self.output.show(&differences(&compared))
@@ -94,7 +94,7 @@ fn differences(compared: &BTreeMap<String, Values>) -> Differences {
 
 impl Shown for Differences {
     fn text(&self) -> String {
-        let Some(first) = self.0.values().next() else { return "They are the same.\n".to_owned() };
+        let Some(first) = self.0.values().next() else { return "No differences.\n".to_owned() };
         // The name of a file stays as it is.
         let heads = first.keys().cloned();
         let mut rows = vec![["KEY".to_owned()].into_iter().chain(heads).collect::<Vec<_>>()];

@@ -71,10 +71,10 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
     let is_overriding =
         |topic: &&ConfigKey| scope == Scope::Broker && topic.broker_defaults.contains(&key.name);
     let change = match (scope, key.update) {
-        (Scope::Broker, UpdateMode::ReadOnly) => "by a restart",
-        (Scope::Broker, UpdateMode::PerBroker) => "at any time, for one broker",
-        (Scope::Broker, UpdateMode::ClusterWide) => "at any time, for one broker or for all",
-        (Scope::Topic | Scope::Group | Scope::ClientMetrics, _) => "at any time",
+        (Scope::Broker, UpdateMode::ReadOnly) => "require a restart",
+        (Scope::Broker, UpdateMode::PerBroker) => "dynamic, per broker",
+        (Scope::Broker, UpdateMode::ClusterWide) => "dynamic, per broker or cluster-wide",
+        (Scope::Topic | Scope::Group | Scope::ClientMetrics, _) => "dynamic",
     };
     Explained {
         key: key.name,
@@ -129,9 +129,9 @@ fn meant(typed: &str) -> String {
     let words: BTreeSet<&str> = names.keys().flat_map(|name| name.split('.')).collect();
     let near = nearest(typed, names.keys().copied()).or_else(|| nearest(typed, words.into_iter()));
     match near {
-        Some(near) => format!("there is no key {typed}; did you mean {near}?"),
+        Some(near) => format!("unknown config {typed}; did you mean {near}?"),
         None => format!(
-            "there is no key {typed}, and none with that in it; settings of clients are in their own manuals"
+            "no config matches {typed}; for client configs, see your client's documentation"
         ),
     }
 }
@@ -144,7 +144,7 @@ impl Shown for Vec<Named> {
         };
         let row = |one: &Named| vec![one.key.to_owned(), summary(one).to_owned()];
         let rows: Vec<Row> =
-            [heading(&["KEY", "IS"])].into_iter().chain(self.iter().map(row)).collect();
+            [heading(&["KEY", "DESCRIPTION"])].into_iter().chain(self.iter().map(row)).collect();
         let mut out = String::new();
         write_table(&mut out, &rows);
         out
@@ -175,7 +175,7 @@ impl Explained {
             ([], None) => "none".to_owned(),
             ([], Some("")) => "empty".to_owned(),
             ([], Some(default)) => default.to_owned(),
-            (keys, _) => format!("what the broker has for {}", keys.join(", ")),
+            (keys, _) => format!("the broker's {}", keys.join(", ")),
         };
         line("allowed", &self.allowed);
         if !self.within.is_empty() {
@@ -183,13 +183,13 @@ impl Explained {
         }
         line("default", &default);
         if !self.overridden_by.is_empty() {
-            line("topics", &format!("say otherwise with {}", self.overridden_by.join(", ")));
+            line("topics", &format!("override it with {}", self.overridden_by.join(", ")));
         }
         line("changes", self.change);
         if let Some(reason) = &self.ignored {
             line("ignored", reason);
         } else if !self.has_effect {
-            line("refused", "the broker does not start with a value that it cannot honour");
+            line("rejected", "the broker fails to start if this is set to an unsupported value");
         }
     }
 }
@@ -204,7 +204,7 @@ mod tests {
         assert!(meant("retenton").contains("did you mean retention?"));
         let zstd = with("zstd").text();
         assert!(zstd.starts_with("KEY") && zstd.contains("compression.zstd.level"), "{zstd}");
-        assert!(meant("nothing-of-the-kind").contains("none with that in it"));
+        assert!(meant("nothing-of-the-kind").contains("no config matches"));
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl GetArgs {
         let is_there = |key: &&String| configs.iter().any(|one| one.name == **key);
         if let Some(unknown) = self.keys.iter().find(|key| !is_there(key)) {
             return Err(Failure::new(format!(
-                "{resource} has no config {unknown}; barnabas config explain {unknown} says what there is"
+                "{resource} has no config {unknown}; run barnabas config explain {unknown} to find similar keys"
             )));
         }
         configs.retain(|one| match &self.keys[..] {
@@ -46,7 +46,7 @@ impl GetArgs {
             keys => keys.contains(&one.name),
         });
         if let Some(group) = missing.filter(|_| configs.is_empty()) {
-            complain(&format!("there is no group {group}, and nothing is set for it"));
+            complain(&format!("group {group} does not exist and has no configs"));
         }
         self.output.show(&configs)
     }
@@ -62,7 +62,7 @@ impl GetArgs {
 
 impl Shown for Vec<Config> {
     fn text(&self) -> String {
-        let mut rows = vec![heading(&["KEY", "VALUE", "FROM"])];
+        let mut rows = vec![heading(&["KEY", "VALUE", "SOURCE"])];
         rows.extend(
             self.iter().map(|one| {
                 vec![one.name.clone(), value(one).to_owned(), from(one.source).to_owned()]
@@ -84,12 +84,12 @@ fn value(config: &Config) -> &str {
 
 fn from(source: Source) -> &'static str {
     match source {
-        Source::Topic => "the topic",
-        Source::Broker => "the broker, while it runs",
-        Source::AllBrokers => "all brokers, while they run",
-        Source::File => "the broker's file",
+        Source::Topic => "topic",
+        Source::Broker => "dynamic broker",
+        Source::AllBrokers => "dynamic cluster default",
+        Source::File => "static broker",
         Source::Default => "default",
-        Source::Group => "the group",
+        Source::Group => "group",
         Source::Other => "-",
     }
 }

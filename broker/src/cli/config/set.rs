@@ -63,7 +63,8 @@ impl SetArgs {
                 .map(|meant| format!("; {meant}"))
                 .unwrap_or_default();
             complain(&format!(
-                "Kafka's brokers have no key {key}, and keep it without effect until --unset{meant}"
+                "{key} is not a Kafka broker config; it is stored but has no effect (remove it \
+                 with --unset){meant}"
             ));
         }
     }
@@ -77,13 +78,13 @@ impl SetArgs {
         }
         // Who may set it need not see the topic and the brokers. It is set all the same.
         if let Ok(Some(why)) = dead_letters::obstacle(cluster, topic).await {
-            complain(&format!("no dead letters will come to {topic}: {why}"));
+            complain(&format!("topic {topic} will not receive DLQ records: {why}"));
         }
     }
 }
 
-const BY_RESTART: &str = "put it into that node's server.properties, or start the node with barnabas server --override \
-                          KEY=VALUE: it counts from the next start on";
+const BY_RESTART: &str = "set it in the node's server.properties or with barnabas server --override KEY=VALUE, then \
+     restart the node";
 
 /// Whether a broker reads such a key only when it starts. Kafka has no code for that.
 fn is_read_only(error: &ClusterError) -> bool {

@@ -54,7 +54,9 @@ impl Form {
     /// A pattern with the letters of kcat, and some more.
     pub(super) fn pattern(text: &str) -> Result<Self, String> {
         if matches!(text, "json" | "hex" | "text") {
-            return Err(format!("that would print this word for each record; -o {text} is meant"));
+            return Err(format!(
+                "this format would print the word itself for each record; did you mean -o {text}?"
+            ));
         }
         let mut pieces = Vec::new();
         let mut plain = Vec::new();
@@ -82,7 +84,7 @@ impl Form {
                     Some('D') => Piece::Time,
                     other => {
                         let other = other.map(String::from).unwrap_or_default();
-                        return Err(format!("%{other} means nothing here; see --help"));
+                        return Err(format!("unknown placeholder %{other}; see --help"));
                     }
                 },
                 other => {
@@ -193,11 +195,12 @@ fn escaped(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
         Some('\\') => b'\\',
         Some('x') => {
             let digits: String = rest.by_ref().take(2).collect();
-            u8::from_str_radix(&digits, 16).map_err(|_| format!("\\x{digits} is no byte"))?
+            u8::from_str_radix(&digits, 16)
+                .map_err(|_| format!("\\x{digits} is not a valid hex byte"))?
         }
         other => {
             let other = other.map(String::from).unwrap_or_default();
-            return Err(format!("\\{other} means nothing here; \\\\ is a backslash"));
+            return Err(format!("unknown escape sequence \\{other}; use \\\\ for a backslash"));
         }
     })
 }

@@ -110,7 +110,7 @@ async fn read(
     match committed {
         Ok(Err(error)) if !is_of_another_generation(&error) => Err(error.into()),
         Err(_late) if end != End::Shared => Err(Failure::new(
-            "no broker has heard how far this was read: the group reads the last records again",
+            "timed out committing offsets; the group will read the last records again",
         )),
         _ => Ok(end),
     }

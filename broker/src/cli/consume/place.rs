@@ -10,7 +10,7 @@ use crate::cli::zone::ZoneArgs;
 pub(super) fn place(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Place, String> {
     let position = position::parse(text, zone, now_ms);
     let position = position.map_err(|failure| {
-        format!("{}; -10 stands for the last ten of each partition", failure.message)
+        format!("{}; or -10 for the last ten records of each partition", failure.message)
     })?;
     Ok(match position {
         Position::At(At::Start) => Place::Start,

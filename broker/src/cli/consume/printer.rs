@@ -68,7 +68,7 @@ impl Printer {
     pub(super) fn new(args: &ConsumeArgs) -> Result<Self, Failure> {
         let form = match (&args.format, args.output) {
             (Some(_), Output::Json) => {
-                return Err(Failure::usage("-o json has a form of its own: leave out --format"));
+                return Err(Failure::usage("--format cannot be combined with -o json"));
             }
             (Some(form), _) => form.clone(),
             (None, Output::Json) => Form::Json,

@@ -44,7 +44,7 @@ impl Absence {
         match (self, trouble) {
             (_, None) => Self::Unsaid,
             (Self::Unsaid, Some((error, lasted))) if lasted >= ABSENCE_SAID_AFTER => {
-                complain(&format!("{error}; waiting until it goes on"));
+                complain(&format!("{error}; retrying until the cluster recovers"));
                 Self::Said
             }
             (said, Some(_)) => said,

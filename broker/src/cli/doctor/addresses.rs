@@ -99,47 +99,49 @@ fn judge(id: i32, told: &str, why: &Unreached) -> Finding {
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]" | "::1");
     let (why, mend) = match why {
         Unreached::Unresolved => (
-            "that name does not resolve here".to_owned(),
+            "that name does not resolve on this machine".to_owned(),
             format!(
-                "set advertised.listeners of broker {id} to a name that clients know, or make {host} known here"
+                "set advertised.listeners on broker {id} to a name that clients can resolve, or \
+                 add {host} to DNS or /etc/hosts"
             ),
         ),
         Unreached::Refused | Unreached::Silent if is_local => (
-            "nobody answers there on this machine".to_owned(),
+            "nothing responds at that address on this machine".to_owned(),
             format!(
-                "start broker {id} if it has stopped, or set its advertised.listeners to the name by which other \
-                 machines and containers reach it"
+                "start broker {id} if it is stopped, or set its advertised.listeners to the name \
+                 at which other machines and containers reach it"
             ),
         ),
         Unreached::Refused => (
-            "nobody listens there".to_owned(),
+            "the connection was refused".to_owned(),
             format!(
-                "start broker {id} if it has stopped, or set the port in its advertised.listeners to the one that \
-                 clients reach"
+                "start broker {id} if it is stopped, or set the port in its advertised.listeners \
+                 to the one that clients can reach"
             ),
         ),
         Unreached::Silent => (
-            "nothing comes back from there".to_owned(),
+            "the connection timed out".to_owned(),
             format!(
-                "let the port through the firewall, or set advertised.listeners of broker {id} to an address that \
-                 clients reach"
+                "open the port in the firewall, or set advertised.listeners on broker {id} to an \
+                 address that clients can reach"
             ),
         ),
         Unreached::NotLetIn(why) => (
-            format!("it does not let clients in: {why}"),
+            format!("the handshake failed: {why}"),
             format!(
-                "mend the certificate or the login, or say with --command-config how clients get in to broker {id}"
+                "fix the certificate or credentials, or pass the client settings for broker {id} \
+                 with --command-config"
             ),
         ),
         Unreached::OtherNode => (
-            "another node answers there".to_owned(),
-            format!("give broker {id} an address of its own in advertised.listeners"),
+            "a different node responds at that address".to_owned(),
+            format!("give broker {id} a unique address in advertised.listeners"),
         ),
         Unreached::Other(why) => {
-            (why.clone(), format!("look at advertised.listeners of broker {id}"))
+            (why.clone(), format!("check advertised.listeners on broker {id}"))
         }
     };
-    let message = format!("broker {id} tells clients to come to {told}, and {why}; {mend}");
+    let message = format!("broker {id} advertises {told}, but {why}; {mend}");
     Finding::problem(Check::Addresses, message)
 }
 
@@ -151,12 +153,12 @@ mod tests {
     fn what_mends_it_fits_the_way_it_fails() {
         let said = |told, why| judge(2, told, &why).message;
         for (told, why, expected) in [
-            ("kafka:9092", Unreached::Unresolved, "make kafka known here"),
-            ("kafka:9092", Unreached::Refused, "start broker 2 if it has stopped, or set the port"),
-            ("localhost:9092", Unreached::Refused, "by which other machines and containers"),
+            ("kafka:9092", Unreached::Unresolved, "add kafka to DNS"),
+            ("kafka:9092", Unreached::Refused, "start broker 2 if it is stopped, or set the port"),
+            ("localhost:9092", Unreached::Refused, "at which other machines and containers"),
             ("kafka:9092", Unreached::Silent, "firewall"),
-            ("kafka:9092", Unreached::NotLetIn("expired".to_owned()), "in: expired; mend the"),
-            ("kafka:9092", Unreached::OtherNode, "an address of its own"),
+            ("kafka:9092", Unreached::NotLetIn("expired".to_owned()), "failed: expired; fix the"),
+            ("kafka:9092", Unreached::OtherNode, "a unique address"),
         ] {
             let said = said(told, why);
             assert!(said.contains(expected) && said.contains(told), "{said}");

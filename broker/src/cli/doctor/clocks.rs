@@ -11,8 +11,9 @@ pub(super) fn judge(ahead_ms: Option<i64>) -> Option<Finding> {
     let ahead_ms = ahead_ms.filter(|ms| ms.abs() > APART_MS_MAX)?;
     let (seconds, side) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
     let message = format!(
-        "the clock of the active controller is {seconds} s {side} the one here, so times of records, retention and \
-         certificates are off; let both machines follow a time server (chronyd or systemd-timesyncd)"
+        "the active controller's clock is {seconds} s {side} this machine's, which affects record \
+         timestamps, retention and certificate validity; synchronize both with NTP (chronyd or \
+         systemd-timesyncd)"
     );
     Some(Finding::problem(Check::Clocks, message))
 }

@@ -37,7 +37,8 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
     }
     if *is_offline {
         let message = format!(
-            "broker {broker} has given up {path} after an error; its log says which: mend the disk, and start it again"
+            "log directory {path} on broker {broker} is offline after an I/O error; check the \
+             broker's log, fix the disk and restart the broker"
         );
         return Some(Finding::problem(Check::Disks, message));
     }
@@ -45,8 +46,8 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
     (usable < total / 100 * LEFT_PERCENT_MIN).then(|| {
         let left = size(u64::try_from(usable).unwrap_or(0));
         let message = format!(
-            "only {left} are left on the disk of {path} on broker {broker}; make it larger, or keep less: retention.ms \
-             or retention.bytes of the largest topics"
+            "only {left} is free on the disk of {path} on broker {broker}; add space, or lower \
+             retention.ms or retention.bytes of the largest topics"
         );
         Finding::problem(Check::Disks, message)
     })
@@ -57,8 +58,9 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
 /// # Errors
 /// Why it cannot be measured.
 pub(super) fn look_here(path: &Path) -> Result<Option<Finding>, String> {
-    let time =
-        sync_time(path).map_err(|error| format!("how fast {} syncs: {error}", path.display()))?;
+    let time = sync_time(path).map_err(|error| {
+        format!("cannot measure the fsync latency of {}: {error}", path.display())
+    })?;
     Ok(judge_sync(path, time))
 }
 
@@ -82,8 +84,9 @@ fn sync_time(path: &Path) -> io::Result<Duration> {
 fn judge_sync(path: &Path, time: Duration) -> Option<Finding> {
     (time > SYNC_TIME_MAX).then(|| {
         let message = format!(
-            "the disk of {} takes {} ms to make a page durable, and what waits for that is as slow (metadata, \
-             flush.messages); use a local SSD, and one that others do not keep busy",
+            "fsync on the disk of {} takes {} ms, which slows everything that waits for it \
+             (metadata changes, flush.messages); use a local SSD that is not shared with other \
+             workloads",
             path.display(),
             time.as_millis()
         );
@@ -107,8 +110,8 @@ mod tests {
         let said = |disk| one(1, &disk).map(|found| found.message).unwrap_or_default();
         assert_eq!(said(disk(Some(5 << 30), false)), "");
         assert_eq!(said(disk(None, false)), "");
-        assert!(said(disk(Some(4 << 30), false)).starts_with("only 4.0 GiB are left"));
-        assert!(said(disk(None, true)).contains("given up /srv"));
+        assert!(said(disk(Some(4 << 30), false)).starts_with("only 4.0 GiB is free"));
+        assert!(said(disk(None, true)).contains("/srv on broker 1 is offline"));
     }
 
     #[test]

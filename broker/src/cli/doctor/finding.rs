@@ -90,7 +90,7 @@ impl Shown for Report {
         for NotChecked { check, why } in &self.not_checked {
             let _ = writeln!(out, "not checked: {}: {why}", <&str>::from(*check));
         }
-        if out.is_empty() { "Nothing is wrong.\n".to_owned() } else { out }
+        if out.is_empty() { "No problems found.\n".to_owned() } else { out }
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn what_is_wrong_comes_first_and_silence_is_health() {
         let mut report = Report::default();
-        assert_eq!(report.text(), "Nothing is wrong.\n");
+        assert_eq!(report.text(), "No problems found.\n");
         report.findings.push(Finding::advice(Check::Machine, "swap"));
         report.add(Check::Disks, Err("no right".to_owned()));
         assert_eq!(report.problems(), 0);

@@ -50,7 +50,7 @@ async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
     let why = dead_letters::obstacle(cluster, &topic).await.ok()??;
     Some(Finding::problem(
         Check::Groups,
-        format!("no dead letters of group {group} come to {topic}: {why}"),
+        format!("topic {topic} cannot receive the DLQ records of group {group}: {why}"),
     ))
 }
 
@@ -58,8 +58,8 @@ async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
 fn left(group: &GroupLag) -> Finding {
     let (name, lag) = (&group.group, group.lag.unwrap_or_default());
     let message = format!(
-        "nobody is in group {name}, and {lag} records wait for it; start its consumers, or remove it with barnabas \
-         group delete {name}"
+        "group {name} has no members and a lag of {lag} records; start its consumers, or delete \
+         it with barnabas group delete {name}"
     );
     Finding::advice(Check::Groups, message)
 }
@@ -71,13 +71,14 @@ fn judge(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
     let is_far = lag > BEHIND_MAX;
     let message = if lag > 0 && read(before) == read(after) {
         format!(
-            "group {name} has read nothing in {seconds} s, and {lag} records wait for it; see what its consumers do \
-             (barnabas group describe {name}), unless they commit more rarely"
+            "group {name} has committed no progress in {seconds} s and has a lag of {lag} \
+             records; check its consumers (barnabas group describe {name}), unless they commit \
+             less often than that"
         )
     } else if is_far && lag >= lag_before {
         format!(
-            "group {name} falls behind, and {lag} records wait for it; start more consumers, up to one for \
-             each partition"
+            "group {name} is falling behind, with a lag of {lag} records; start more consumers, \
+             up to one per partition"
         )
     } else {
         return None;

@@ -41,27 +41,25 @@ fn read(limits: &str, status: &str) -> Process {
 }
 
 fn judge(process: Process) -> Vec<Finding> {
-    const MEND: &str =
-        "raise it with LimitNOFILE= of its service, --ulimit nofile= of its container or ulimit -n";
+    const MEND: &str = "raise the limit with LimitNOFILE= for a service, --ulimit nofile= for a container, or ulimit -n";
     let Process { descriptors, descriptors_max, swapped_kb } = process;
     let mut found = Vec::new();
     if let (Some(used), Some(most)) = (descriptors, descriptors_max) {
         if used * 100 > most * DESCRIPTORS_PERCENT_MAX {
             let message = format!(
-                "the node here has {used} of {most} files and connections open that it may have, and refuses \
-                 clients soon; {MEND}"
+                "the local node is using {used} of {most} file descriptors and will soon reject \
+                 connections; {MEND}"
             );
             found.push(Finding::problem(Check::Machine, message));
         } else if most < DESCRIPTORS_MIN {
-            let message =
-                format!("the node here may have only {most} files and connections open; {MEND}");
+            let message = format!("the local node is limited to {most} file descriptors; {MEND}");
             found.push(Finding::advice(Check::Machine, message));
         }
     }
     if let Some(swapped) = swapped_kb.filter(|kb| *kb > SWAPPED_KB_MAX) {
         let message = format!(
-            "{} MiB of the node here are swapped out, and whoever needs them waits for the disk; give the machine \
-             more memory, or set vm.swappiness=1",
+            "{} MiB of the local node's memory is swapped out, which increases latency; add \
+             memory, or set vm.swappiness=1",
             swapped >> 10
         );
         found.push(Finding::advice(Check::Machine, message));
@@ -95,8 +93,8 @@ mod tests {
             judge(process).into_iter().map(|one| one.message).collect::<String>()
         };
         assert_eq!(said(100, 10_000, 100), "");
-        assert!(said(100, 1024, 0).contains("only 1024 files"));
-        assert!(said(7_000, 10_000, 0).contains("refuses clients soon"));
+        assert!(said(100, 1024, 0).contains("limited to 1024 file descriptors"));
+        assert!(said(7_000, 10_000, 0).contains("will soon reject connections"));
         assert!(said(100, 10_000, 20 << 10).starts_with("20 MiB"));
     }
 }

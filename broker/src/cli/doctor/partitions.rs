@@ -9,21 +9,21 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
         view.brokers.iter().filter(|one| one.is_fenced).map(|one| one.id.to_string()).collect();
     if !away.is_empty() {
         let message = format!(
-            "broker {} is away; start it, or see in its log what it waits for",
+            "broker {} is offline; start it, or check its log if it is running",
             some(&away)
         );
         found.push(Finding::problem(Check::Cluster, message));
     }
     if view.quorum.leader.is_none() {
-        let message = "there is no active controller, so nothing can be changed; start the controllers that are \
-                       missing";
+        let message = "there is no active controller, so metadata cannot change; start the stopped controllers";
         found.push(Finding::problem(Check::Cluster, message));
     } else {
         let silent = view.quorum.voters.iter().filter(|one| !view.is_present(one));
         let silent: Vec<String> = silent.map(|one| one.id.to_string()).collect();
         if !silent.is_empty() {
             let message = format!(
-                "controller {} is away or behind, so fewer of the others may fail; start it, or see its log",
+                "controller {} is offline or lagging, so the quorum tolerates fewer failures; \
+                 start it, or check its log if it is running",
                 some(&silent)
             );
             found.push(Finding::problem(Check::Cluster, message));
@@ -41,18 +41,19 @@ pub(super) fn judge(view: &ClusterView) -> Vec<Finding> {
 }
 
 const NO_LEADER: &str = "no leader, so clients cannot read or write; start the brokers that have replicas (barnabas \
-                         cluster status names them). If their disks are lost, start one with an empty directory; \
-                         barnabas cluster elect --unclean then elects the most complete running replica and can lose records";
+     cluster status lists them). If their disks are lost, start one with an empty directory; \
+     barnabas cluster elect --unclean then elects the most complete running replica and can lose \
+     records";
 
 const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log directory with the \
                              latest records is missing or has failed; restore it and restart its broker, or run \
                              barnabas cluster elect --unclean to continue without those records";
 
-const TOO_FEW: &str = "fewer replicas are in sync than min.insync.replicas asks for, so acks=all is refused; start the \
-                       brokers that are missing (barnabas cluster status names them)";
+const TOO_FEW: &str = "fewer in-sync replicas than min.insync.replicas, so acks=all writes are rejected; start the \
+     offline brokers (barnabas cluster status lists them)";
 
-const NOT_IN_SYNC: &str = "some replicas are not in sync, so fewer brokers may fail; barnabas cluster status says \
-                           which, and how far behind they are";
+const NOT_IN_SYNC: &str = "under-replicated, so fewer broker failures are tolerated; barnabas cluster status shows the \
+     out-of-sync replicas and their lag";
 
 /// The worst that is true of a partition.
 fn wrong(view: &ClusterView, partition: &PartitionView) -> Option<&'static str> {
@@ -113,8 +114,13 @@ mod tests {
             ..ClusterView::default()
         };
         let said: Vec<String> = judge(&view).into_iter().map(|one| one.message).collect();
-        let begins =
-            ["broker 3 is away", "controller 2 is away", "t-1: no", "t-2: fewer", "t-3: some"];
+        let begins = [
+            "broker 3 is offline",
+            "controller 2 is offline",
+            "t-1: no",
+            "t-2: fewer",
+            "t-3: under-replicated",
+        ];
         assert_eq!(said.len(), begins.len(), "{said:?}");
         for (said, begin) in said.iter().zip(begins) {
             assert!(said.starts_with(begin), "{said}");

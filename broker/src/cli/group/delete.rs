@@ -29,12 +29,12 @@ impl DeleteArgs {
             for group in &self.groups {
                 if !without_members(&cluster, group).await?.is_there() {
                     return Err(Failure::new(format!(
-                        "there is no group {group}; barnabas group list shows those that there are"
+                        "group {group} does not exist; run barnabas group list to see the existing groups"
                     )));
                 }
             }
             let lag: Vec<GroupLag> = groups::lag(&cluster, &self.groups).await?;
-            if !self.consent.ask(&lag, &self.output, "Delete this?")? {
+            if !self.consent.ask(&lag, &self.output, "Delete these groups and their offsets?")? {
                 return Ok(());
             }
             let mut attempts = Vec::new();

@@ -77,12 +77,13 @@ impl Shown for Described {
         if self.auto_offset_reset.as_deref() == Some("latest") {
             let _ = writeln!(
                 out,
-                "It begins at the end of a topic ({OFFSET_RESET}=latest); `barnabas group seek` takes it to older records."
+                "The group starts at the end of each topic ({OFFSET_RESET}=latest). Use `barnabas \
+                 group seek` to read older records."
             );
         }
         if !self.group.members.is_empty() {
             out.push('\n');
-            let mut rows = vec![heading(&["MEMBER", "CLIENT", "HOST", "READS"])];
+            let mut rows = vec![heading(&["MEMBER", "CLIENT", "HOST", "ASSIGNMENT"])];
             rows.extend(self.group.members.iter().map(member));
             table(&mut out, &rows);
         }
@@ -123,6 +124,6 @@ fn member(member: &Member) -> Row {
         format!("{topic}:{}", numbers.join(","))
     };
     let reads: Vec<String> = member.assigned.iter().map(reads).collect();
-    let reads = if reads.is_empty() { "nothing".to_owned() } else { reads.join(" ") };
+    let reads = if reads.is_empty() { "-".to_owned() } else { reads.join(" ") };
     vec![member.member.clone(), member.client_id.clone(), member.host.clone(), reads]
 }

@@ -84,7 +84,8 @@ fn not_served(group: &GroupLag) -> Option<Failure> {
         others => format!(" and {others} more"),
     };
     Some(Failure::new(format!(
-        "more may wait for group {}: nobody leads {partition}{others} now; barnabas cluster status says what is missing",
+        "the lag of group {} may be higher: there is no leader for {partition}{others}; run \
+         barnabas cluster status for details",
         group.group
     )))
 }

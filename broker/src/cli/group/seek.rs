@@ -25,7 +25,7 @@ pub(in crate::cli) struct SeekArgs {
     group: String,
     /// Where to go on: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N
     /// records from where it is.
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: String,
     /// Only this topic, or these partitions of it. May be repeated [default: all that it has read].
     #[arg(long, value_name = "TOPIC[:N,N]")]
@@ -60,7 +60,7 @@ impl SeekArgs {
             let offsets = to.find(&cluster, &partitions, &committed).await?;
             let ends = offsets::find(&cluster, &partitions, At::End).await?;
             let moves = moves(&committed, &offsets, &ends);
-            if self.consent.ask(&moves, &self.output, "Have the group go on there?")? {
+            if self.consent.ask(&moves, &self.output, "Reset these offsets?")? {
                 groups::commit(&cluster, &group, &offsets).await?;
             }
             Ok(())
@@ -74,7 +74,7 @@ impl SeekArgs {
     ) -> Result<Vec<TopicPartition>, Failure> {
         if self.topic.is_empty() && committed.is_empty() {
             return Err(Failure::usage(format!(
-                "group {} has read nothing yet; say which topics it is about with --topic",
+                "group {} has no committed offsets; specify the topics with --topic",
                 self.group
             )));
         }

@@ -53,7 +53,7 @@ fn something_else_is_neither_alive_nor_ready() {
         {
             let (check, node) = node(question, vec![Bytes::from_static(said)]);
             let error = check.run().unwrap_err().to_string();
-            assert!(error.ends_with("does not answer like a broker"), "{error}");
+            assert!(error.ends_with("did not respond like a Kafka broker"), "{error}");
             node.join().unwrap();
         }
     }
@@ -63,7 +63,7 @@ fn something_else_is_neither_alive_nor_ready() {
 fn nobody_there_is_not_alive() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let error = check(Question::Alive, &free).run().unwrap_err().to_string();
-    assert!(error.starts_with(&format!("no broker answers at {free}")), "{error}");
+    assert!(error.starts_with(&format!("no response from a broker at {free}")), "{error}");
     assert!(check(Question::Alive, "nonsense").run().is_err());
 }
 

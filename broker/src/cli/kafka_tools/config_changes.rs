@@ -55,7 +55,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
             Ok((key.trim().to_owned(), java_text::trim(&value.replace(['[', ']'], "")).to_owned()))
         }
         // It may be half a password.
-        None => Err("--add-config is written KEY=VALUE,KEY=[VALUE,VALUE]".to_owned()),
+        None => Err("invalid --add-config; expected KEY=VALUE,KEY=[VALUE,VALUE]".to_owned()),
     };
     parts.map(pair).collect()
 }

@@ -86,8 +86,8 @@ impl EntityType {
             "ips" => Self::Ip,
             _ => {
                 return Err(Failure::new(format!(
-                    "--entity-type {name} is not here, but topics, brokers, groups, users, clients and ips; Kafka's own \
-                     tools have the others"
+                    "--entity-type {name} is not supported; use topics, brokers, groups, users, \
+                     clients or ips, or Kafka's own tool for other types"
                 )));
             }
         })
@@ -109,7 +109,7 @@ impl EntityType {
         Ok(match self {
             Self::Broker if name.is_empty() => Resource::AllBrokers,
             Self::Broker => Resource::Broker(name.parse().map_err(|_| {
-                Failure::new(format!("{name} is no broker's id: those are whole numbers"))
+                Failure::new(format!("invalid broker ID {name}; expected an integer"))
             })?),
             Self::Group => Resource::Group(name.to_owned()),
             _ => Resource::Topic(name.to_owned()),
@@ -145,7 +145,7 @@ impl Options for Configs {
         let types = self.entity_type.iter().map(|name| EntityType::read(name));
         let types = types.collect::<Result<Vec<_>, _>>()?;
         let Some(first) = types.first().copied() else {
-            return Err(Failure::new("--entity-type says what has the configs"));
+            return Err(Failure::new("--entity-type is required"));
         };
         let changes = Changes::read(
             self.add_config.as_deref(),
@@ -154,11 +154,11 @@ impl Options for Configs {
         )?;
         if self.alter && self.entity_name.len() != types.len() {
             return Err(Failure::new(
-                "--entity-name or --entity-default says whose configs to alter",
+                "--alter requires --entity-name or --entity-default for each entity type",
             ));
         }
         if self.alter && changes.is_empty() {
-            return Err(Failure::new("--add-config or --delete-config says what to alter"));
+            return Err(Failure::new("--alter requires --add-config or --delete-config"));
         }
         let name = self.entity_name.first().map(String::as_str);
         self.nodes.run(async |cluster| {

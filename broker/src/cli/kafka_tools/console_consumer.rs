@@ -129,7 +129,9 @@ impl ConsoleConsumer {
             (None, Some("earliest")) => Place::Start,
             (None, None | Some("latest")) => Place::End,
             (None, Some(other)) => {
-                return Err(Failure::new(format!("auto.offset.reset={other} does not work here")));
+                return Err(Failure::new(format!(
+                    "auto.offset.reset={other} is not supported; use earliest or latest"
+                )));
             }
         };
         let level = match self.isolation_level {
@@ -154,7 +156,7 @@ impl ConsoleConsumer {
                 return Ok(Deserializer::Text);
             };
             Deserializer::from_name(name)
-                .ok_or_else(|| Failure::new(format!("{key}={name} does not work here")))
+                .ok_or_else(|| Failure::new(format!("{key}={name} is not supported")))
         };
         let key = deserializer(&self.key_deserializer, "key.deserializer")?;
         let value = deserializer(&self.value_deserializer, "value.deserializer")?;

@@ -71,14 +71,18 @@ impl ConsoleProducer {
             "snappy" => Compression::Snappy,
             "lz4" => Compression::Lz4,
             "zstd" => Compression::Zstd,
-            other => return Err(Failure::new(format!("there is no compression codec {other}"))),
+            other => return Err(Failure::new(format!("unknown compression codec {other}"))),
         };
         let acks = self.request_required_acks.as_deref().or(properties.get("acks"));
         let acks = match acks.unwrap_or("all") {
             "all" | "-1" => Acks::All,
             // Who does not want to wait at all hears of it when the leader has it.
             "1" | "0" => Acks::Leader,
-            other => return Err(Failure::new(format!("acks are all, 1 or 0, and not {other}"))),
+            other => {
+                return Err(Failure::new(format!(
+                    "invalid acks value {other}; expected all, 1 or 0"
+                )));
+            }
         };
         Ok(ProducerConfig { acks, compression, compression_level: None, patience: PATIENCE })
     }

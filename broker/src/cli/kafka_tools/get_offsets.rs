@@ -35,10 +35,13 @@ fn at(text: &str) -> Result<At, String> {
     match text {
         "latest" | "-1" => Ok(At::End),
         "earliest" | "-2" => Ok(At::Start),
-        _ => match text.parse() {
-            Ok(time) if time >= 0 => Ok(At::Time(time)),
-            _ => Err("latest, earliest, or ms since 1970 are taken here".to_owned()),
-        },
+        _ => {
+            match text.parse() {
+                Ok(time) if time >= 0 => Ok(At::Time(time)),
+                _ => Err("expected latest, earliest, or a timestamp in ms since the Unix epoch"
+                    .to_owned()),
+            }
+        }
     }
 }
 

@@ -43,7 +43,7 @@ fn time(text: &str) -> Result<i64, String> {
     }
     let here = text.parse::<DateTime>().and_then(|time| time.to_zoned(TimeZone::UTC));
     here.map(|time| time.timestamp().as_millisecond())
-        .map_err(|_| "it is written as 2026-12-17T10:00:00.000".to_owned())
+        .map_err(|_| "expected a time such as 2026-12-17T10:00:00.000".to_owned())
 }
 
 /// In ms.
@@ -53,7 +53,7 @@ fn duration(text: &str) -> Result<i64, String> {
     duration
         .ok()
         .and_then(|duration| i64::try_from(duration.as_millis()).ok())
-        .ok_or_else(|| "it is written as PT1H30M".to_owned())
+        .ok_or_else(|| "expected a duration such as PT1H30M".to_owned())
 }
 
 /// Has groups go on somewhere else, if `execute` says so, and tells where.

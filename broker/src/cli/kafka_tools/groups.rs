@@ -21,7 +21,7 @@ pub(super) struct Groups {
     list: bool,
     #[arg(long)]
     describe: bool,
-    #[arg(long, requires = "Target")]
+    #[arg(long, requires = "ResetTarget")]
     reset_offsets: bool,
     #[arg(long)]
     delete: bool,
@@ -55,10 +55,10 @@ pub(super) struct Groups {
 impl Options for Groups {
     fn run(self) -> Result<(), Failure> {
         if !self.list && self.group.is_empty() && !self.all_groups {
-            return Err(Failure::new("--group or --all-groups says which groups"));
+            return Err(Failure::new("--group or --all-groups is required"));
         }
         if self.reset_offsets && self.topic.is_empty() && !self.all_topics {
-            return Err(Failure::new("--topic or --all-topics says what to reset"));
+            return Err(Failure::new("--reset-offsets requires --topic or --all-topics"));
         }
         let said = self.nodes.run(async |cluster| {
             let groups = if self.all_groups || self.list {

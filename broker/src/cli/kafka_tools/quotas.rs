@@ -19,7 +19,7 @@ pub(super) type Entity = Vec<(EntityType, Option<String>)>;
 
 pub(super) fn entity(types: &[EntityType], names: &[String]) -> Result<Entity, Failure> {
     if names.len() > types.len() {
-        return Err(Failure::new("there are more names than --entity-type"));
+        return Err(Failure::new("each --entity-name needs its own --entity-type"));
     }
     let named = names.iter().cloned().map(Some).chain(std::iter::repeat(None));
     Ok(types.iter().copied().zip(named).collect())
@@ -46,7 +46,7 @@ pub(super) async fn alter(
         [(EntityType::User, Some(user))] if passwords => {
             alter_passwords(cluster, user, changes).await
         }
-        _ if passwords => Err(Failure::new("only users have passwords")),
+        _ if passwords => Err(Failure::new("SCRAM credentials can only be set for a user")),
         _ => alter_quotas(cluster, entity, changes).await,
     }
 }
@@ -60,7 +60,7 @@ async fn alter_quotas(
     for (key, value) in &changes.set {
         let value = value.parse().map_err(|_| {
             // Not the value: a mistyped mechanism of SCRAM has a password there.
-            Failure::new(format!("{key} is no quota, or its value is no number"))
+            Failure::new(format!("{key} is not a quota, or its value is not a number"))
         })?;
         all.push((key.clone(), Some(value)));
     }
@@ -86,7 +86,8 @@ async fn alter_passwords(cluster: &Cluster, user: &str, changes: &Changes) -> Re
 }
 
 fn mechanism(key: &str) -> Result<ScramMechanism, Failure> {
-    let other = || Failure::new(format!("{key} cannot be altered in one call with a password"));
+    let other =
+        || Failure::new(format!("{key} cannot be altered in the same call as a SCRAM credential"));
     ScramMechanism::from_name(key).ok_or_else(other)
 }
 
@@ -96,7 +97,9 @@ fn credential<'a>(
     value: &'a str,
 ) -> Result<(ScramMechanism, NonZeroU32, &'a str), Failure> {
     let mechanism = mechanism(key)?;
-    let wrong = || Failure::new(format!("{key} is written [iterations=8192,password=...]"));
+    let wrong = || {
+        Failure::new(format!("invalid value for {key}; expected [iterations=8192,password=...]"))
+    };
     let (iterations, password) = match value.strip_prefix("iterations=") {
         Some(rest) => {
             let (iterations, rest) = rest.split_once(',').ok_or_else(wrong)?;

@@ -90,8 +90,8 @@ impl Format {
     fn run(self) -> Result<(), Failure> {
         if !self.add_scram.is_empty() {
             return Err(Failure::new(
-                "the first users are made when the node starts: write them after barnabas.add.scram= in its \
-                 server.properties, and leave out --add-scram",
+                "--add-scram is not supported; set barnabas.add.scram= in server.properties, and \
+                 the node creates the users at startup",
             ));
         }
         let config = load(self.config)?;
@@ -156,5 +156,5 @@ fn info(file: PathBuf) -> Result<(), Failure> {
     }
     let noun = if problems.len() == 1 { "problem" } else { "problems" };
     say(&format!("{text}Found {noun}:\n{}\n", problems.concat()))?;
-    Err(Failure::new("barnabas server formats what is missing when it starts"))
+    Err(Failure::new("barnabas server formats the missing directories at startup"))
 }

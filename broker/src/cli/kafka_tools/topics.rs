@@ -91,7 +91,7 @@ impl Topics {
                 return Err(Trouble::Said(said));
             }
             None if !self.describe => {
-                return Err(Trouble::Said("--topic says which one".to_owned()));
+                return Err(Trouble::Said("--topic is required".to_owned()));
             }
             _ => {}
         }
@@ -103,9 +103,8 @@ impl Topics {
                 topics::delete(cluster, name).await
             } else {
                 let count = self.partitions;
-                let count = count.ok_or_else(|| {
-                    Trouble::Said("--partitions says how many there shall be".to_owned())
-                })?;
+                let count = count
+                    .ok_or_else(|| Trouble::Said("--alter requires --partitions".to_owned()))?;
                 topics::set_partitions(cluster, name, count, false).await
             };
             done.map_err(|error| plain(error, &format!("topic {name}")))?;
@@ -129,7 +128,7 @@ impl Topics {
 
     async fn create(&self, cluster: &Cluster) -> Result<(), Trouble> {
         let name = self.topic.clone();
-        let name = name.ok_or_else(|| Trouble::Said("--topic names the new one".to_owned()))?;
+        let name = name.ok_or_else(|| Trouble::Said("--create requires --topic".to_owned()))?;
         if name.contains(['.', '_']) {
             tell(COLLISION)?;
         }
@@ -156,7 +155,7 @@ impl Topics {
         }
         let config = |text: &String| match text.split_once('=') {
             Some((key, value)) => Ok((key.trim().to_owned(), value.trim().to_owned())),
-            None => Err(format!("--config {text} is no KEY=VALUE")),
+            None => Err(format!("invalid --config {text}; expected KEY=VALUE")),
         };
         Ok(NewTopic {
             name,
@@ -171,7 +170,7 @@ impl Topics {
 pub(super) fn include_list(text: &str) -> Result<Pattern, String> {
     let expression = text.replace(',', "|").replace(' ', "");
     let expression = expression.trim_matches(['\'', '"']);
-    Pattern::new(expression).map_err(|error| format!("{text} is no regular expression: {error}"))
+    Pattern::new(expression).map_err(|error| format!("invalid regular expression {text}: {error}"))
 }
 
 fn tell(text: &str) -> Result<(), Trouble> {

@@ -168,8 +168,9 @@ impl DumpArgs {
     ) -> Result<(), Failed> {
         let file = dump.file;
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let kind = kind_of(&name)
-            .ok_or_else(|| Failed::file("its name is that of no file which a log directory has"))?;
+        let kind = kind_of(&name).ok_or_else(|| {
+            Failed::file("unrecognized file name; this is not a file of a log directory")
+        })?;
         dump.remark(&format!("Dumping {}", file.display()))?;
         match kind {
             FileKind::Log(base) => {
@@ -178,8 +179,8 @@ impl DumpArgs {
                 journals.dump_segment(dump, records)
             }
             FileKind::MetadataSnapshot if is_own_snapshot(file) => Err(Failed::file(
-                "it is a snapshot of Barnabas's own metadata, not of Kafka's: `barnabas storage info` \
-                 on the log directory reads it",
+                "this is a Barnabas metadata snapshot, not a Kafka one; run `barnabas storage \
+                 info` on the log directory to read it",
             )),
             FileKind::MetadataSnapshot => {
                 let source = Source { fs: &RealFs, path: file, restored: None };

@@ -55,7 +55,7 @@ impl VerifyArgs {
         };
         let metadata = verify_metadata(&dir, &mut report);
         if let Err(error) = &metadata {
-            complain(&format!("Barnabas's own metadata could not be looked at: {error}"));
+            complain(&format!("cannot verify the Barnabas metadata: {error}"));
         }
         let mut out = output::stdout();
         let written = if self.json {
@@ -77,7 +77,7 @@ fn verify_metadata(log_dir: &Path, report: &mut Report) -> Result<(), LookError>
     let looked = if is_used() { None } else { Some(look(log_dir)) };
     // A broker may have been started meanwhile.
     let Some(looked) = looked.filter(|_| !is_used()) else {
-        let note = "Barnabas's own metadata is not looked at while the directory is in use";
+        let note = "the Barnabas metadata is not verified while the directory is in use";
         report.notes.push(note.to_owned());
         return Ok(());
     };
@@ -95,13 +95,14 @@ fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>)
     if let Some(process) = used_by {
         writeln!(
             out,
-            "Process {process} is using the directory: what it is writing now is left out, and \
-             damage was looked at twice."
+            "Process {process} is using the directory. Data that it is still writing was skipped, \
+             and each problem was confirmed by a second read."
         )?;
     }
     writeln!(
         out,
-        "{}: {} partitions, {} segments, {} batches, {} records, {}; {} sealed files compared with their sums",
+        "{}: {} partitions, {} segments, {} batches, {} records, {}; {} sealed files compared \
+         with their checksums",
         dir.display(),
         report.partitions,
         report.segments,
@@ -114,7 +115,7 @@ fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>)
         writeln!(out, "Note: {note}")?;
     }
     for Damage { file, position, what, remedy } in &report.damages {
-        writeln!(out, "Damaged: {}", file.display())?;
+        writeln!(out, "Corrupt: {}", file.display())?;
         match position {
             Some(position) => writeln!(out, "  at position {position}: {what}")?,
             None => writeln!(out, "  {what}")?,
@@ -122,9 +123,9 @@ fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>)
         writeln!(out, "  remedy: {remedy}")?;
     }
     match report.damages.len() {
-        0 => writeln!(out, "No damage was found."),
-        1 => writeln!(out, "1 damage was found."),
-        count => writeln!(out, "{count} damages were found."),
+        0 => writeln!(out, "No corruption found."),
+        1 => writeln!(out, "Found 1 problem."),
+        count => writeln!(out, "Found {count} problems."),
     }
 }
 

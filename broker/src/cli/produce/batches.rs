@@ -16,7 +16,7 @@ pub(in crate::cli) struct BatchArgs {
     compression_level: Option<i32>,
     /// Who has to have a record before it counts as written: all replicas that are in sync, their leader (1), or
     /// nobody (0), so that it may be lost with a connection.
-    #[arg(long, value_enum, value_name = "WHO", default_value_t = AcksArg::All, allow_negative_numbers = true)]
+    #[arg(long, value_enum, value_name = "ACKS", default_value_t = AcksArg::All, allow_negative_numbers = true)]
     acks: AcksArg,
 }
 

@@ -131,14 +131,18 @@ fn check_size(record: &[u8]) -> io::Result<()> {
     if record.len() <= RECORD_BYTES_MAX {
         return Ok(());
     }
-    Err(io::Error::other("a record of more than 1 GiB; without --whole every line is a record"))
+    Err(io::Error::other(
+        "the record exceeds 1 GiB; without --whole, each line is a separate record",
+    ))
 }
 
 fn unreadable(file: Option<&Path>, error: &io::Error) -> Failure {
     match file {
         Some(file) => {
             let hint = match error.kind() {
-                io::ErrorKind::NotFound => "; text comes on stdin, and only files are named",
+                io::ErrorKind::NotFound => {
+                    "; arguments after the topic are file names, so pass record text on stdin"
+                }
                 _ => "",
             };
             Failure::new(format!("cannot read {}: {error}{hint}", file.display()))

@@ -72,9 +72,9 @@ struct SchemaRecord<'a> {
     value: &'a RawValue,
     #[serde(borrow, default)]
     headers: Vec<JsonHeader<'a>>,
-    #[serde(default, deserialize_with = "said")]
+    #[serde(default, deserialize_with = "present")]
     key_schema: Schema,
-    #[serde(default, deserialize_with = "said")]
+    #[serde(default, deserialize_with = "present")]
     value_schema: Schema,
 }
 
@@ -95,7 +95,7 @@ impl Parser {
     pub(super) fn new(args: &ProduceArgs) -> Result<Self, String> {
         let form = match &args.key_separator {
             Some(separator) if separator.is_empty() => {
-                return Err("an empty --key-separator separates nothing".to_owned());
+                return Err("--key-separator must not be empty".to_owned());
             }
             Some(separator) => Form::Keyed { separator: separator.clone() },
             None if args.from_json => Form::Json,
@@ -128,7 +128,7 @@ impl Parser {
             Form::Keyed { separator } => {
                 let mut places = line.windows(separator.len());
                 let at = places.position(|place| place == separator.as_bytes());
-                let at = at.ok_or_else(|| format!("there is no {separator} after a key"))?;
+                let at = at.ok_or_else(|| format!("missing key separator {separator}"))?;
                 let (key, rest) = line.split_at(at);
                 (Some(key), rest.get(separator.len()..).unwrap_or_default())
             }
@@ -148,7 +148,7 @@ impl Parser {
     }
 
     fn json<'a>(&self, line: &'a [u8]) -> Result<Said<'a>, String> {
-        const HAS_SCHEMA: &str = "it was written by a schema; --registry URL writes it so again";
+        const HAS_SCHEMA: &str = "the record has a schema; pass --registry URL to encode it";
         let record: JsonRecord<'a> = serde_json::from_slice(line).map_err(|error| {
             // It is no bytes, and here is why.
             let is_marked = line.windows(9).any(|word| word == b"_schema\":");
@@ -194,7 +194,7 @@ pub(super) fn plain(json: &str) -> Result<Option<Cow<'_, [u8]>>, String> {
 }
 
 /// What is wrong with a line.
-#[allow(clippy::needless_pass_by_value, reason = "it is what errors are mapped by")]
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 fn why(error: serde_json::Error) -> String {
     const EXAMPLE: &str =
         r#"{"key":"k","value":"v","headers":[{"key":"h","value":"v"}],"timestamp":1766448000000}"#;
@@ -204,11 +204,11 @@ fn why(error: serde_json::Error) -> String {
     let what = format!("{what} (column {})", error.column());
     match error.classify() {
         Category::Eof => {
-            format!("{what}; each line has to be a whole record, as jq -c writes them")
+            format!("{what}; each line must be a complete JSON object, as jq -c prints them")
         }
         // What can be there is in it already.
         Category::Data if what.starts_with("unknown field") => what,
-        _ => format!("{what}; a record is {EXAMPLE}, of which only the value has to be there"),
+        _ => format!("{what}; the format of a record is {EXAMPLE}, where only value is required"),
     }
 }
 
@@ -241,7 +241,7 @@ pub(super) fn header(text: &str) -> Result<(String, String), String> {
         _ => text.split_once('=').map(plain),
     };
     header.filter(|(name, _)| !name.is_empty()).ok_or_else(|| {
-        format!("{text} is no NAME=VALUE; a header without a value can be written with --from-json")
+        format!("invalid header {text}; expected NAME=VALUE (use --from-json for a header without a value)")
     })
 }
 
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(parsed(&["-k", "k", "-H", "h=v", "-H", "i: w"], "a"), ["k=a 2"]);
         assert_eq!(parsed(&["--whole"], "a\nb\n"), ["-=a\nb\n 0"]);
         let separated = parsed(&["-K", "::"], "k::v::w\n::v\nk:v");
-        assert_eq!(separated, ["k=v::w 0", "=v 0", "there is no :: after a key"]);
+        assert_eq!(separated, ["k=v::w 0", "=v 0", "missing key separator ::"]);
         assert_eq!(parsed(&["-K", ":", "-Z"], "k:\n:v"), ["k=- 0", "-=v 0"]);
     }
 

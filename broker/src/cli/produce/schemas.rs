@@ -65,7 +65,7 @@ impl Schemas {
 
     /// What people type as JSON, or as a string without its quotes.
     fn write_text(&mut self, schema: &SchemaRef, text: &[u8]) -> Result<Vec<u8>, String> {
-        let text = std::str::from_utf8(text).map_err(|_| "it is no text")?;
+        let text = std::str::from_utf8(text).map_err(|_| "the data is not valid UTF-8")?;
         let written = self.encode(schema, text);
         if written.is_ok() || text.trim_start().starts_with(['{', '[']) {
             return written;
@@ -76,7 +76,7 @@ impl Schemas {
 
     fn encode(&mut self, schema: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
         let registry = self.registry.as_mut();
-        registry.ok_or("it has a schema, and needs --registry")?.encode(schema, json)
+        registry.ok_or("the record has a schema, which requires --registry")?.encode(schema, json)
     }
 
     /// The schema by which everybody should write now. Keys need none.
@@ -91,7 +91,7 @@ impl Schemas {
             if found.is_none() && part == Part::Value {
                 let name = &subject.name;
                 return Err(format!(
-                    "no schema is registered as {name}; without --registry it is written as it is"
+                    "no schema is registered for subject {name}; omit --registry to send the data unchanged"
                 ));
             }
             subject.newest = Some(found);

@@ -61,7 +61,8 @@ impl<'a> Target<'a> {
             }
             failure
         })?;
-        let similar = similar.map(|name| format!("; there is {name} too")).unwrap_or_default();
+        let similar =
+            similar.map(|name| format!(" (a similar topic exists: {name})")).unwrap_or_default();
         complain(&format!("created topic {topic}{similar}"));
         Ok(producer)
     }

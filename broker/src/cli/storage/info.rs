@@ -177,9 +177,9 @@ fn head(info: &DirInfo, features: &Features) -> Vec<(&'static str, String)> {
         let id = meta.directory_id.map_or("none".to_owned(), |id| id.to_string());
         lines.push(("directory id", id));
     } else {
-        lines.push(("cluster id", "none: there is no meta.properties".to_owned()));
+        lines.push(("cluster id", "none (no meta.properties)".to_owned()));
     }
-    lines.push(("last stop", last_stop(info)));
+    lines.push(("last shutdown", last_stop(info)));
     let journal = match info.journal {
         None => "none".to_owned(),
         Some(journal) => {
@@ -213,7 +213,7 @@ fn last_stop(info: &DirInfo) -> String {
             None => "clean".to_owned(),
         },
         (None, None) if info.partitions.is_empty() => "never used".to_owned(),
-        (None, None) => "not clean: the next start recovers".to_owned(),
+        (None, None) => "unclean: the next startup runs recovery".to_owned(),
     }
 }
 

@@ -53,7 +53,7 @@ impl OnlyVoter {
         let dirs = dirs.map_err(|error| error.to_string())?;
         let dir = &config.controller.metadata_log_dir;
         if !dirs.has_metadata() {
-            return Err(format!("{} holds no metadata of a cluster", dir.display()));
+            return Err(format!("{} contains no cluster metadata", dir.display()));
         }
         let directory_id = dirs.metadata_directory_id(&fs).map_err(|error| error.to_string())?;
         let me = Voter { node_id: config.node_id, directory_id };
@@ -73,9 +73,10 @@ fn report(survivor: &Survivor, id: i32, dry_run: bool) -> String {
     let gone: Vec<String> = survivor.gone().iter().map(i32::to_string).collect();
     let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.known());
     let mut text = format!(
-        "Node {id} {verb} the only voter. The former voters {} must never be started with their old \
-         directories again. Brokers that were no voters have to be started anew: stop them before this \
-         node starts.\nIt knows the metadata up to offset {}; what only the others knew is lost.\n",
+        "Node {id} {verb} the only voter. The former voters {} must never be started with their \
+         old directories again. Brokers that were not voters must be restarted: stop them before \
+         this node starts.\nThis node has the metadata up to offset {}; any later changes are \
+         lost.\n",
         gone.join(", "),
         known.last_applied.index
     );
@@ -90,8 +91,8 @@ fn report(survivor: &Survivor, id: i32, dry_run: bool) -> String {
             losing.push(format!("{}-{number}", topic.name));
         }
     }
-    say(&mut text, &lost, "have no replica elsewhere: they are lost with the former voters");
-    say(&mut text, &behind, "have no replica left that was in sync: their newest records are lost");
+    say(&mut text, &lost, "have replicas only on the former voters and are lost");
+    say(&mut text, &behind, "have no in-sync replica left, so their newest records are lost");
     text
 }
 

@@ -42,7 +42,13 @@ impl DeleteArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
             let doomed = self.find(&cluster).await?;
-            if doomed.is_empty() || !self.consent.ask(&doomed, &self.output, "Delete this?")? {
+            if doomed.is_empty()
+                || !self.consent.ask(
+                    &doomed,
+                    &self.output,
+                    "Delete these topics and all their records?",
+                )?
+            {
                 return Ok(());
             }
             let mut attempts = Vec::new();

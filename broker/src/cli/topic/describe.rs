@@ -49,7 +49,7 @@ fn describe(topic: &TopicDescription, out: &mut String) {
     // Writing to a string cannot fail.
     let _ = writeln!(out, "Topic {}: {}", topic.name, summary(topic));
     match &topic.configs {
-        None => out.push_str("You may not see its configs.\n"),
+        None => out.push_str("Not authorized to describe the topic's configs.\n"),
         Some(configs) => {
             for (key, value) in configs {
                 let _ = writeln!(out, "  {key}={}", value.as_deref().unwrap_or_default());
@@ -57,7 +57,7 @@ fn describe(topic: &TopicDescription, out: &mut String) {
         }
     }
     out.push('\n');
-    let names = ["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "SIZE"];
+    let names = ["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END", "SIZE"];
     let mut rows = vec![heading(&names)];
     rows.extend(topic.partitions.iter().map(row));
     table(out, &rows);

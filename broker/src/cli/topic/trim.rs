@@ -22,7 +22,7 @@ pub(in crate::cli) struct TrimArgs {
     topic: String,
     /// The first record to keep: an offset, a time such as 2026-12-17T10:00 (UTC) or -7d, -N for the last N
     /// records, or end, which keeps none.
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     before: String,
     /// Only this partition. May be repeated.
     #[arg(long, value_name = "N")]
@@ -52,7 +52,9 @@ impl TrimArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let first_kept = position::of_the_past(&self.before, &self.zone, now_ms())?;
         if matches!(first_kept, Position::Shift(1..)) {
-            return Err(Failure::usage("--before takes no +N; -N keeps the last N records"));
+            return Err(Failure::usage(
+                "--before does not accept +N; use -N to keep the last N records",
+            ));
         }
         self.cluster.run(async |cluster| {
             let partitions = topics::partitions(&cluster, &[&self.topic]).await?;
@@ -61,7 +63,11 @@ impl TrimArgs {
             let ends = offsets::find(&cluster, &partitions, At::End).await?;
             let before = first_kept.find(&cluster, &partitions, &ends).await?;
             let plan = plan(&starts, &before, &ends);
-            if self.consent.ask(&plan, &self.output, "Delete the records before that?")? {
+            if self.consent.ask(
+                &plan,
+                &self.output,
+                "Delete the records before the new start offsets?",
+            )? {
                 offsets::trim(&cluster, &before).await.map_err(|error| self.failure(error))?;
             }
             Ok(())
@@ -74,8 +80,8 @@ impl TrimArgs {
         }
         let topic = &self.topic;
         Failure::new(format!(
-            "topic {topic} keeps the last record of each key; barnabas topic alter {topic} --set \
-             cleanup.policy=compact,delete allows to trim it"
+            "topic {topic} is compacted and cannot be trimmed; to allow it, run barnabas topic \
+             alter {topic} --set cleanup.policy=compact,delete"
         ))
     }
 

@@ -28,7 +28,7 @@ impl PasswordArgs {
             None => line()?,
         };
         if password.is_empty() {
-            return Err(Failure::usage("the password is empty, and nothing was done"));
+            return Err(Failure::usage("the password must not be empty; nothing was changed"));
         }
         Ok(password)
     }
@@ -50,9 +50,9 @@ fn ask_twice(user: &str) -> Result<String, Failure> {
         writeln!(io::stderr())?;
         said
     };
-    let password = ask(&format!("Password of {user}"))?;
-    if ask("Once more")? != password {
-        return Err(Failure::new("the two are not the same, and nothing was done"));
+    let password = ask(&format!("Password for {user}"))?;
+    if ask("Repeat the password")? != password {
+        return Err(Failure::new("the passwords do not match; nothing was changed"));
     }
     Ok(password)
 }
@@ -63,8 +63,7 @@ struct Hidden;
 impl Hidden {
     fn new() -> Result<Self, Failure> {
         let is_hidden = stty("-echo").is_ok_and(|ended| ended.success());
-        let shown = "this machine has no stty, so the password could be read on the screen; give it by stdin or \
-                     --password-file";
+        let shown = "cannot hide the password because stty is unavailable; pass it on stdin or with --password-file";
         if is_hidden { Ok(Self) } else { Err(Failure::new(shown)) }
     }
 }

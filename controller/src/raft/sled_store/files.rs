@@ -64,7 +64,7 @@ impl SnapshotFiles {
         match snapshot::check(&bytes) {
             Ok(position) if position == at => Ok(Some((at, bytes))),
             Ok(position) => Err(corrupt(format!(
-                "it holds the state of entry {}, term {}",
+                "the file contains the snapshot of entry {}, term {}",
                 position.index, position.term
             ))),
             Err(snapshot::SnapshotError::NewerFormat(found)) => {
@@ -143,7 +143,7 @@ impl DurableMark {
         let mut bytes = [0; MARK_SIZE];
         let at = match file.read_exact_at(&mut bytes, 0) {
             Ok(()) => Some(decode_mark(&bytes).unwrap_or_else(|| {
-                tracing::warn!(path = %path.display(), "The mark of what is durable is damaged");
+                tracing::warn!(path = %path.display(), "The durable mark of the metadata log is corrupt and is ignored");
                 LogPosition::default()
             })),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
@@ -235,7 +235,7 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
 
 pub(super) fn give_up_reserve(dir: &Path) {
     if fs::remove_file(dir.join(RESERVE)).is_ok() {
-        tracing::warn!(dir = %dir.display(), "The disk is full: the metadata reserve is given up");
+        tracing::warn!(dir = %dir.display(), "The disk is full, so the metadata reserve file was released");
     }
 }
 
@@ -275,7 +275,7 @@ pub(super) fn fill_reserve(dir: &Path) -> bool {
         return false;
     }
     if let Err(error) = allocate(&path, RESERVE_BYTES) {
-        tracing::debug!(%error, "no reserve for a full disk");
+        tracing::debug!(%error, "cannot allocate the metadata reserve file");
     }
     true
 }
@@ -290,7 +290,7 @@ pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
 /// left under the new name is replaced.
 pub(super) fn set_aside(dir: &Path, name: &str) -> Result<(), StoreError> {
     let (from, to) = (dir.join(name), dir.join(format!("{name}.unfinished")));
-    tracing::warn!(from = %from.display(), to = %to.display(), "Setting aside an unfinished store");
+    tracing::warn!(from = %from.display(), to = %to.display(), "Renaming an incomplete metadata store and creating a new one");
     if to.exists() {
         fs::remove_dir_all(&to).map_err(io("remove", &to))?;
     }
@@ -337,7 +337,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = File::create(dir.path().join(PROBE)).unwrap();
         assert!(allocated(&file, BYTES, Err(Errno::NOSPC)).is_err());
-        assert_eq!(file.metadata().unwrap().len(), 0, "the answer was clear");
+        assert_eq!(file.metadata().unwrap().len(), 0, "ENOSPC needs no fallback");
         allocated(&file, BYTES, Err(Errno::OPNOTSUPP)).unwrap();
         let taken = file.metadata().unwrap();
         assert_eq!(taken.len(), BYTES);

@@ -279,7 +279,7 @@ fn a_changed_value_is_an_error_that_names_the_entry() {
     assert!(error.contains("the checksum of entry 2 part 0 is"), "{error}");
     drop(store);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
-    assert!(error.contains("is damaged: the checksum of entry 2 part 0 is"), "{error}");
+    assert!(error.contains("is corrupt: the checksum of entry 2 part 0 is"), "{error}");
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_missing_entry_is_an_error_that_names_it() {
     store.tree.remove(Key::Entry { index: 2, part: 1 }.bytes()).unwrap();
     drop(store);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
-    assert!(error.ends_with("entry 2 part 2 follows where entry 2 part 1 should be"), "{error}");
+    assert!(error.ends_with("found entry 2 part 2, but expected entry 2 part 1"), "{error}");
 }
 
 #[test]
@@ -318,7 +318,7 @@ fn a_flipped_bit_is_harmless_or_refused_but_takes_no_entry() {
             Err(_) => refused += 1,
         }
     }
-    assert!(refused > 0, "no flipped bit was noticed");
+    assert!(refused > 0, "no flipped bit was detected");
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn a_damaged_snapshot_is_refused() {
     )
     .unwrap();
     let error = store.read_snapshot().unwrap_err().to_string();
-    assert!(error.contains("00000000000000000001-0000000001.checkpoint is damaged: its checksum"));
+    assert!(error.contains("00000000000000000001-0000000001.checkpoint is corrupt: its checksum"));
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn the_reserve_is_given_up_on_a_full_disk_and_made_again() {
     let size = || fs::metadata(&reserve).map(|file| file.len()).ok();
     assert_eq!(size(), Some(4 * 1024 * 1024));
     files::make_room(&metadata, 0);
-    assert_eq!(size(), Some(4 * 1024 * 1024), "there is room");
+    assert_eq!(size(), Some(4 * 1024 * 1024), "there is enough free space");
     files::make_room(&metadata, u64::MAX);
     assert_eq!(size(), None);
     files::fill_reserve(&metadata);

@@ -74,9 +74,9 @@ fn crc(key: &[u8], value: &[u8]) -> u32 {
 fn name(key: &[u8]) -> String {
     match (key, entry_key(key)) {
         (_, Some((index, part))) => format!("entry {index} part {part}"),
-        (b"F", _) => "the format".to_owned(),
-        (b"H", _) => "term and vote".to_owned(),
-        (b"T", _) => "the start of the log".to_owned(),
+        (b"F", _) => "the format version".to_owned(),
+        (b"H", _) => "the hard state".to_owned(),
+        (b"T", _) => "the log start position".to_owned(),
         (other, _) => format!("the key {other:?}"),
     }
 }

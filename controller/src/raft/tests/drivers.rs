@@ -135,10 +135,13 @@ async fn create(node: &ControllerHandle, name: &str) {
     let create = CreateTopics { topics: vec![new_topic(name, 1, 1)], ..CreateTopics::default() };
     let Ok(Outcome::CreateTopics(created)) = node.submit(Command::CreateTopics(create)).await
     else {
-        panic!("{name}: no answer about topics");
+        panic!("{name}: expected a CreateTopics outcome");
     };
     assert!(created[0].result.is_ok(), "{created:?}");
-    assert!(node.image().topics.by_name(name).is_some(), "what was answered is in the image");
+    assert!(
+        node.image().topics.by_name(name).is_some(),
+        "the image includes the completed command"
+    );
 }
 
 #[test]
@@ -180,7 +183,7 @@ fn every_node_describes_the_quorum_as_its_leader_sees_it() {
             node.ready().await.unwrap();
             let status = node.describe_quorum().await;
             let ends = status.voters.iter().filter_map(|voter| voter.log_end_offset);
-            assert_eq!(ends.count(), 3, "node {node_id} says {status:?}");
+            assert_eq!(ends.count(), 3, "node {node_id} reports {status:?}");
         }
     });
 }
@@ -218,7 +221,7 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
             tokio::task::yield_now().await;
         }
         assert!(image.topics.by_name("before").is_some());
-        assert_eq!(image.voters.members().count(), 3, "it is none of them");
+        assert_eq!(image.voters.members().count(), 3, "the observer is not a member");
         for victim in 1..=3 {
             cluster.stop(victim).await;
             create(&observer, &format!("without-{victim}")).await;
@@ -228,10 +231,10 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
         assert!(observer.quorum_status().leader.is_some());
         cluster.network.running.lock().clear();
         // It may still take one of them for the leader.
-        assert_eq!(observer.describe_quorum().await.leader, None, "all voters are gone");
+        assert_eq!(observer.describe_quorum().await.leader, None, "all voters are stopped");
         let delete = Command::DeleteTopics { topics: Vec::new() };
         let refused = observer.submit_until(Instant::now(), delete).await.unwrap_err();
-        assert_eq!(refused.to_string(), "no active controller answers");
+        assert_eq!(refused.to_string(), "no active controller is available");
         observer.shutdown().await;
         let refused = observer.submit(Command::DeleteTopics { topics: Vec::new() }).await;
         assert_eq!(refused, Err(ControllerError::Stopped("it was shut down".into())));
@@ -297,11 +300,11 @@ fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_know
             create(&survivor, &format!("new-{next}")).await;
         }
         let other_history = observer.applied(survivor.image().last_applied.index).await;
-        assert!(other_history.is_err(), "it follows");
+        assert!(other_history.is_err(), "the observer must not follow the new history");
         assert!(observer.image().topics.by_name("only-here").is_some());
         let state = observer.state().borrow().clone();
         let ControllerState::Failed(why) = state else { panic!("{state:?}") };
-        assert!(why.contains("Start this node again"), "{why}");
+        assert!(why.contains("Restart this node"), "{why}");
     });
 }
 

@@ -124,7 +124,7 @@ fn a_new_leader_does_not_fence_a_node_that_restarted_long_ago() {
     }
     live(&mut world, 20, &[1, 2, 3]);
     assert!(world.node(leader).hand_over());
-    world.run_until("another", |world| world.leader().is_some_and(|new| new != leader));
+    world.run_until("a new leader", |world| world.leader().is_some_and(|new| new != leader));
     (0..12).for_each(|_| world.step());
     assert_eq!(unfenced(&world), [1, 2, 3]);
 }

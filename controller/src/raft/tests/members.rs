@@ -35,7 +35,7 @@ fn the_founder_fills_the_others() {
     let mut world = three();
     let leader = ready_leader(&mut world);
     world.command(leader);
-    world.run_until("an answer", |world| world.answered.lock().len() == 1);
+    world.run_until("a reply", |world| world.answered.lock().len() == 1);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_single_node_grows_to_three() {
     for _ in 0..200 {
         world.step();
     }
-    assert_eq!(world.newest().voters.voters, [first], "one more would be a step back");
+    assert_eq!(world.newest().voters.voters, [first], "two voters would reduce availability");
     world.start(3, Vec::new());
     world.run_until("three voters", World::is_whole);
     assert_eq!(world.answered.lock().len(), 20);
@@ -80,7 +80,7 @@ fn a_former_sole_voter_knows_at_its_start_that_it_is_none_any_more() {
     world.start(1, Vec::new());
     for _ in 0..500 {
         world.step();
-        assert!(!world.node(1).is_ready(), "it leads on its own");
+        assert!(!world.node(1).is_ready(), "node 1 must not lead alone");
     }
     world.cut.clear();
     world.run_until("three voters", World::is_whole);
@@ -121,7 +121,7 @@ fn a_leader_that_is_removed_hands_over_first() {
                 *is_done.lock() = true;
             }),
         );
-        world.run_until("an answer", |_| *done.lock());
+        world.run_until("a reply", |_| *done.lock());
     }
     assert_eq!(*answer.lock(), Some(Outcome::ChangeVoters(Ok(()))));
     assert!(!world.newest().voters.is_member(&me));
@@ -148,7 +148,7 @@ fn changes_at_the_same_time_are_all_made() {
     world.start(5, Vec::new());
     let answers: Vec<_> =
         new.iter().map(|voter| change(&mut world, VoterChange::Add(*voter))).collect();
-    world.run_until("answers", |_| answers.iter().all(|answer| answer.lock().is_some()));
+    world.run_until("all replies", |_| answers.iter().all(|answer| answer.lock().is_some()));
     for (answer, voter) in answers.iter().zip(&new) {
         assert_eq!(*answer.lock(), Some(Outcome::ChangeVoters(Ok(()))));
         assert!(world.newest().voters.voters.contains(voter));
@@ -164,7 +164,8 @@ fn the_next_leader_ends_a_joint_change() {
     world.run_until("a joint change", |world| !world.newest().voters.outgoing.is_empty());
     let leader = ready_leader(&mut world);
     world.kill(leader);
-    world.run_until("its end", |world| world.newest().voters.outgoing.is_empty());
+    world
+        .run_until("the end of joint consensus", |world| world.newest().voters.outgoing.is_empty());
     world.start(leader, Vec::new());
     world.run_until("four voters", World::is_whole);
 }
@@ -183,7 +184,7 @@ fn a_voter_is_not_removed_while_it_is_added() {
     let removed = change(&mut world, VoterChange::Remove(fourth));
     world.step();
     world.cut.clear();
-    world.run_until("answers", |_| added.lock().is_some() && removed.lock().is_some());
+    world.run_until("both replies", |_| added.lock().is_some() && removed.lock().is_some());
     assert_eq!(*added.lock(), Some(Outcome::ChangeVoters(Ok(()))));
     let Some(Outcome::ChangeVoters(Err(error))) = removed.lock().take() else { panic!() };
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
@@ -202,7 +203,7 @@ fn a_removed_voter_follows_until_it_is_added() {
             && world.node(out).image().last_applied == newest.last_applied
     };
     let removed = change(&mut world, VoterChange::Remove(me));
-    world.run_until("it only follows", only_follows);
+    world.run_until("the node is a learner", only_follows);
     assert_eq!(*removed.lock(), Some(Outcome::ChangeVoters(Ok(()))));
 
     world.kill(out);
@@ -212,7 +213,7 @@ fn a_removed_voter_follows_until_it_is_added() {
     world.kill(out);
     let new = world.add(out);
     world.start(out, Vec::new());
-    world.run_until("it only follows with another disk", only_follows);
+    world.run_until("the node is a learner with a new disk", only_follows);
 
     change(&mut world, VoterChange::Add(new));
     world.run_until("three voters", World::is_whole);
@@ -224,7 +225,7 @@ fn a_voter_that_never_comes_is_not_waited_for() {
     let mut world = three();
     let nobody = Voter { node_id: 9, directory_id: Uuid::from_bytes([99; 16]) };
     let answer = change(&mut world, VoterChange::Add(nobody));
-    world.run_until("an answer", |_| answer.lock().is_some());
+    world.run_until("a reply", |_| answer.lock().is_some());
     let Some(Outcome::ChangeVoters(Err(error))) = answer.lock().take() else { panic!() };
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
     assert_eq!(world.newest().controllers.get(9), None);
@@ -241,7 +242,7 @@ fn a_node_that_is_alone_does_not_wait_for_ever_either() {
     let nobody = Voter { node_id: 9, directory_id: Uuid::from_bytes([99; 16]) };
     let answer = change(&mut world, VoterChange::Add(nobody));
     assert!(world.node(1).needs_ticks());
-    world.run_until("an answer", |_| answer.lock().is_some());
+    world.run_until("a reply", |_| answer.lock().is_some());
     assert!(!world.node(1).needs_ticks());
 }
 
@@ -253,13 +254,13 @@ fn who_follows_and_falls_silent_is_left_out_and_comes_back() {
     let me = world.machines[&out].me;
     let follows = move |world: &mut World| world.newest().voters.learners == [me];
     change(&mut world, VoterChange::Remove(me));
-    world.run_until("it only follows", follows);
+    world.run_until("the node is a learner", follows);
     world.kill(out);
     // Five minutes.
     (0..12_100).for_each(|_| world.step());
     assert!(world.newest().voters.learners.is_empty());
     world.start(out, Vec::new());
-    world.run_until("it follows again", follows);
+    world.run_until("the node is a learner again", follows);
 }
 
 #[test]
@@ -267,7 +268,7 @@ fn the_last_of_three_goes_on_alone_and_fills_new_ones() {
     let mut world = three();
     let leader = ready_leader(&mut world);
     world.command(leader);
-    world.run_until("an answer", |world| world.answered.lock().len() == 1);
+    world.run_until("a reply", |world| world.answered.lock().len() == 1);
     let last = leader % 3 + 1;
     (1..=3).for_each(|node_id| world.kill(node_id));
     let others = (1..=3).filter(|node_id| *node_id != last);
@@ -277,7 +278,7 @@ fn the_last_of_three_goes_on_alone_and_fills_new_ones() {
     assert!(world.node(last).is_alone());
     others.for_each(|node_id| world.start(node_id, Vec::new()));
     world.run_until("three voters", World::is_whole);
-    assert!(world.newest().configs.iter().next().is_some(), "what was answered is there");
+    assert!(world.newest().configs.iter().next().is_some(), "the acknowledged config survives");
 }
 
 /// It has heard of more than the one that goes on, or of something else. Raft would panic.
@@ -287,7 +288,7 @@ fn who_followed_the_former_voters_stops_with_a_sentence() {
     let follower = ready_leader(&mut world) % 3 + 1;
     let me = world.machines[&follower].me;
     change(&mut world, VoterChange::Remove(me));
-    world.run_until("it only follows", |world| world.newest().voters.learners == [me]);
+    world.run_until("the node is a learner", |world| world.newest().voters.learners == [me]);
     let last = ready_leader(&mut world);
     (1..=3).filter(|node_id| *node_id != follower).for_each(|node_id| world.kill(node_id));
     world.decide_alone(last);
@@ -295,7 +296,7 @@ fn who_followed_the_former_voters_stops_with_a_sentence() {
     ready_leader(&mut world);
     // As its handle does from time to time.
     change(&mut world, VoterChange::Join { voter: me, endpoint: None });
-    world.run_until("its end", |world| world.ended.contains_key(&follower));
+    world.run_until("the learner stops", |world| world.ended.contains_key(&follower));
     assert!(matches!(world.ended[&follower], NodeError::Parted));
 }
 
@@ -321,7 +322,7 @@ fn the_leadership_leaves_a_full_disk_unless_all_are_full() {
     world.run_until("another leader", |world| world.leader().is_some_and(|leader| leader != full));
     let leader = ready_leader(&mut world);
     world.command(leader);
-    world.run_until("an answer", |world| world.answered.lock().len() == 1);
+    world.run_until("a reply", |world| world.answered.lock().len() == 1);
 
     (1..=3).for_each(|node_id| world.set_full(node_id, true));
     for _ in 0..5 {

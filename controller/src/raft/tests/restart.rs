@@ -34,7 +34,7 @@ fn create(handle: &ControllerHandle, name: &str, partitions: i32) {
         ..CreateTopics::default()
     });
     let Outcome::CreateTopics(results) = block_on(handle.submit(command)).unwrap() else {
-        panic!("no topics")
+        panic!("expected a CreateTopics outcome")
     };
     assert!(results[0].result.is_ok(), "{results:?}");
 }
@@ -68,7 +68,7 @@ fn state_of(folder: &Path) -> State {
             None
         }
     });
-    agreed.expect("the folder comes to rest")
+    agreed.expect("the directory stops changing")
 }
 
 /// What lies on the disk while the process still runs: what a kill leaves.
@@ -93,7 +93,7 @@ fn a_kill_takes_nothing_that_was_answered() {
         let handle = start(SledStore::open(dir.path()).unwrap(), u64::MAX);
         let image = handle.image();
         let found: Vec<String> = image.topics.iter().map(|topic| topic.name.to_string()).collect();
-        assert_eq!(found, expected, "life {life}");
+        assert_eq!(found, expected, "run {life}");
         block_on(register_and_unfence(&handle, 1));
         for topic in 0..4 {
             let name = format!("t-{life}-{topic}");
@@ -126,7 +126,7 @@ fn snapshots_take_the_place_of_the_log() {
     let store = SledStore::open(dir.path()).unwrap();
     let (snapshot, _) = store.read_snapshot().unwrap().unwrap();
     assert!(store.truncated().index > 0 && store.truncated() <= snapshot);
-    assert!(store.last().index - store.truncated().index < 90, "the log was cut");
+    assert!(store.last().index - store.truncated().index < 90, "the log was compacted");
 }
 
 /// Whoever follows the metadata takes what is in the first image for what was there before the start.
@@ -138,7 +138,7 @@ fn the_first_image_that_is_told_has_everything() {
     (0..30).for_each(|topic| create(&handle, &format!("t-{topic}"), 20));
     block_on(handle.shutdown());
     let (snapshot, _) = store.read_snapshot().unwrap().unwrap();
-    assert!(snapshot < store.last(), "there are entries after it");
+    assert!(snapshot < store.last(), "the log has entries after the snapshot");
 
     let (sender, told) = std::sync::mpsc::channel();
     let listener = Box::new(move |_: &_, image: &Arc<MetadataImage>| {
@@ -188,9 +188,10 @@ fn a_damaged_store_stops_the_start_with_one_sentence() {
     let config = ControllerConfig::sole_voter(1, "c");
     let listener = Box::new(|_: &_, _: &_| {});
     let error = start_alone(config, Box::new(store), listener).unwrap_err().to_string();
-    let start = format!("the metadata in {} is damaged: its checksum is", newest.display());
+    let start = format!("the metadata in {} is corrupt: its checksum is", newest.display());
     assert!(error.starts_with(&start), "{error}");
-    let remedy = ". What helps: where this node is the only controller, restore the whole folder";
+    let remedy =
+        ". To recover: if this node is the only controller, stop the broker-only nodes and restore";
     assert!(error.contains(remedy), "{error}");
 }
 
@@ -218,7 +219,7 @@ fn a_stopped_node_is_looked_at_without_a_change() {
         std::fs::write(durable, mark).unwrap();
         let said = look(killed.path()).unwrap_err().to_string();
         let name = killed.path().join(METADATA_DIR).display().to_string();
-        assert!(said.starts_with(&format!("the metadata in {name} is damaged: ")), "{said}");
+        assert!(said.starts_with(&format!("the metadata in {name} is corrupt: ")), "{said}");
     }
 }
 

@@ -97,7 +97,7 @@ fn live(seed: u64) {
             world.start(node_id, Vec::new());
         }
     }
-    world.run_until("a whole cluster", World::is_whole);
+    world.run_until("a converged cluster", World::is_whole);
     assert!(world.ended.is_empty(), "{:?}", world.ended);
     let image = world.newest();
     let resource = crate::image::configs::ConfigResource::default_broker();

@@ -51,7 +51,9 @@ fn configure(topic: &str, name: &str) -> Command {
 }
 
 fn created(outcome: &Outcome) -> Result<(), ErrorCode> {
-    let Outcome::CreateTopics(results) = outcome else { panic!("not about topics: {outcome:?}") };
+    let Outcome::CreateTopics(results) = outcome else {
+        panic!("expected a CreateTopics outcome: {outcome:?}")
+    };
     results[0].result.clone().map(|_| ()).map_err(|error| error.code)
 }
 
@@ -67,7 +69,11 @@ fn a_new_cluster_gets_its_id_and_features_and_keeps_them() {
     let again = start(store);
     let after = block_on(again.ready()).unwrap();
     assert_eq!(after.cluster_id, image.cluster_id);
-    assert_eq!(after.last_applied.term, image.last_applied.term + 1, "each start is a new term");
+    assert_eq!(
+        after.last_applied.term,
+        image.last_applied.term + 1,
+        "each startup begins a new term"
+    );
 }
 
 /// Starts on this store and says why it stops.
@@ -80,7 +86,7 @@ fn reason_to_stop(store: MemStore, cluster_id: &str) -> String {
     };
     match block_on(handle.ready()) {
         Err(ControllerError::Stopped(reason)) => reason.to_string(),
-        other => panic!("it did not stop: {other:?}"),
+        other => panic!("expected the node to fail: {other:?}"),
     }
 }
 
@@ -122,8 +128,8 @@ fn metadata_of_a_newer_release_is_refused() {
 fn a_log_that_contradicts_itself_is_refused() {
     let gone = MetadataRecord::UnregisterBroker { broker_id: 3, broker_epoch: 4 };
     let reason = reason_to_stop(store_with_entry(encode_entry(&[gone])), "cluster");
-    let expected = "entry 1 of the metadata log contradicts what came before it: no broker 3 with \
-                    epoch 4 is registered. What helps: ";
+    let expected = "entry 1 of the metadata log contradicts the preceding entries: no broker 3 with epoch 4 \
+         is registered. To recover: ";
     assert!(reason.starts_with(expected), "{reason}");
 }
 
@@ -172,7 +178,10 @@ fn a_listener_that_waits_does_not_hold_up_the_node() {
             while handle.quorum_status().high_watermark == before {
                 tokio::task::yield_now().await;
             }
-            assert!(handle.image().topics.is_empty(), "the listener has not let it be seen");
+            assert!(
+                handle.image().topics.is_empty(),
+                "the image is hidden until the listener returns"
+            );
             let next = handle.submit(create("next", 1));
             drop(go_on);
             next.await
@@ -307,7 +316,7 @@ fn the_disk_store_brings_everything_back() {
     let started = Instant::now();
     let again = start(open());
     let after = block_on(again.ready()).unwrap();
-    println!("again: {:?}", started.elapsed());
+    println!("restart: {:?}", started.elapsed());
     assert_eq!(after.topics, before.topics);
     assert_eq!(after.brokers, before.brokers);
 }

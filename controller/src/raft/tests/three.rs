@@ -95,7 +95,7 @@ impl Cluster {
                     *published = image;
                 }
                 if publication.is_current {
-                    assert!(self.current.insert(id), "it is said once");
+                    assert!(self.current.insert(id), "a node reports catching up only once");
                 }
                 publication.answer();
                 let sent = node.take_messages();
@@ -134,7 +134,7 @@ impl Cluster {
                 node.tick(0);
             }
         }
-        panic!("{what}: not after {TICKS_MAX} ticks");
+        panic!("timed out after {TICKS_MAX} ticks waiting for {what}");
     }
 
     /// A ready leader that is not cut off.
@@ -165,7 +165,7 @@ impl Cluster {
     fn run(&mut self, command: Command) -> Outcome {
         let leader = self.leader();
         let answer = self.submit(leader, command);
-        self.tick_until("an answer", |_| answer.lock().is_some());
+        self.tick_until("a reply", |_| answer.lock().is_some());
         answer.lock().take().unwrap().unwrap()
     }
 
@@ -182,7 +182,9 @@ impl Cluster {
     }
 
     fn create(&mut self, name: &str) {
-        let Outcome::CreateTopics(results) = self.run(create(name)) else { panic!("no topics") };
+        let Outcome::CreateTopics(results) = self.run(create(name)) else {
+            panic!("expected a CreateTopics outcome")
+        };
         assert!(results[0].result.is_ok(), "{results:?}");
     }
 
@@ -251,7 +253,7 @@ fn what_only_a_lost_leader_knew_is_dropped() {
     let after_lost = cluster.submit(old, create("lost"));
     cluster.settle();
     assert_eq!(*lost.lock(), None, "no majority has it");
-    assert_eq!(*after_lost.lock(), None, "it was decided on what is not committed");
+    assert_eq!(*after_lost.lock(), None, "the outcome depends on an uncommitted entry");
 
     let new = cluster.leader();
     assert_ne!(new, old);
@@ -317,7 +319,7 @@ fn a_node_that_missed_what_the_log_no_longer_has_gets_the_whole_state() {
     cluster.wait_until_equal();
     assert_eq!(cluster.topics(behind), ["a", "b", "c"]);
     let from_snapshot = cluster.stores[index(behind)].read_snapshot().unwrap();
-    assert!(from_snapshot.is_some(), "it came by entries");
+    assert!(from_snapshot.is_some(), "the node must have received a snapshot");
 }
 
 /// What a node has on its own disk may be old: it waits for a leader before it says what is true.
@@ -338,9 +340,9 @@ fn a_node_is_current_when_it_has_what_was_committed_before_its_start() {
         cluster.settle();
         cluster.node(late).tick(0);
     }
-    assert!(!cluster.current.contains(&late), "it has heard of nobody");
+    assert!(!cluster.current.contains(&late), "the node has not reached a leader");
     cluster.cut_off.clear();
-    cluster.tick_until("it catches up", |cluster| cluster.current.contains(&late));
+    cluster.tick_until("the node catches up", |cluster| cluster.current.contains(&late));
     assert_eq!(cluster.topics(late), ["a", "b"]);
 }
 

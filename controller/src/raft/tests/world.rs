@@ -287,7 +287,7 @@ impl World {
         if machine.checked != image.last_applied {
             machine.checked = image.last_applied;
             let first = self.history.entry(image.last_applied.index).or_insert(image.clone());
-            assert_eq!(first, image, "node {node_id} has replayed something else");
+            assert_eq!(first, image, "node {node_id} has a different image at the same index");
         }
         let sent = node.take_messages();
         let raft = &node.raw.raft;
@@ -302,7 +302,7 @@ impl World {
     }
 
     fn check_vote(&mut self, me: u64, message: &RaftMessage) {
-        assert_eq!(message.from.cast_unsigned(), me, "nobody speaks for another");
+        assert_eq!(message.from.cast_unsigned(), me, "a node sends only its own messages");
         if message.kind == MessageType::MsgRequestVoteResponse as i8 && !message.reject {
             let candidate = message.to.cast_unsigned();
             let first = *self.votes.entry((me, message.term.cast_unsigned())).or_insert(candidate);
@@ -364,7 +364,7 @@ impl World {
             ))
         };
         let states: String = self.machines.iter().filter_map(state).collect();
-        panic!("{what}: not within a minute{states}");
+        panic!("timed out after one minute waiting for {what}{states}");
     }
 
     /// Whether every machine runs and votes, nobody else does, and all have the same image.

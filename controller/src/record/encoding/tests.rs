@@ -231,7 +231,7 @@ fn an_unknown_kind_is_left_out_if_its_writer_allows_it() {
     assert_eq!(decode_entry(&bytes), Ok(vec![cluster_id()]));
     assert_eq!(
         decode_entry(&entry_of(200, 3, 1, b"whatever")).unwrap_err().to_string(),
-        "a record of kind 200, version 3, was written by a newer release and cannot be left out; \
+        "a record of kind 200, version 3, was written by a newer release and cannot be skipped; \
          this release reads that kind up to version 0"
     );
 }

@@ -47,7 +47,7 @@ proptest! {
             prop_assert_eq!((replicas.len(), distinct.len()), (factor, factor));
             prop_assert!(unfenced.contains(&replicas[0]));
             let used: BTreeSet<Option<u8>> = replicas.iter().map(|id| brokers[id].0).collect();
-            prop_assert_eq!(used.len(), racks.len().min(factor), "one rack each, as far as it goes");
+            prop_assert_eq!(used.len(), racks.len().min(factor), "replicas use as many racks as possible");
         }
     }
 

@@ -65,7 +65,7 @@ impl<'a> Stream<'a> {
                 self.member = None;
                 check_trailer(&mut self.input, crc, inflate.total_out())?;
             } else if read == 0 && written == 0 {
-                return Err(corrupt("the data end too early"));
+                return Err(corrupt("unexpected end of data"));
             }
             if written > 0 {
                 return Ok(written);
@@ -78,17 +78,17 @@ fn check_trailer(input: &mut &[u8], crc: u32, len: u64) -> Result<(), Decompress
     let stored = input.try_get_u32_le().map_err(|_| corrupt("the trailer is missing"))?;
     let size = input.try_get_u32_le().map_err(|_| corrupt("the trailer is missing"))?;
     if stored != crc || size != len as u32 {
-        return Err(corrupt("checksum or size differ"));
+        return Err(corrupt("checksum or size mismatch"));
     }
     Ok(())
 }
 
 /// Checks the header of the member at the start of `member` and returns the bytes after the header.
 fn after_header(member: &[u8]) -> Result<&[u8], DecompressError> {
-    let early = || corrupt("the header ends too early");
+    let early = || corrupt("the header is truncated");
     let (head, mut input) = member.split_first_chunk::<10>().ok_or_else(early)?;
     let [0x1f, 0x8b, 8, flags, ..] = *head else {
-        return Err(corrupt("the header is not one of gzip"));
+        return Err(corrupt("invalid gzip header"));
     };
     if flags & RESERVED != 0 {
         return Err(corrupt("unknown header flags"));

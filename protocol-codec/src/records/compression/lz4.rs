@@ -40,9 +40,9 @@ pub(super) struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     pub(super) fn new(mut input: &'a [u8]) -> Result<Self, DecompressError> {
-        let early = |_| corrupt("the data end too early");
+        let early = |_| corrupt("unexpected end of data");
         if input.try_get_u32_le().map_err(early)? != MAGIC {
-            return Err(corrupt("the magic is not one of an lz4 frame"));
+            return Err(corrupt("invalid lz4 frame magic"));
         }
         let descriptor = input;
         let flags = input.try_get_u8().map_err(early)?;
@@ -91,7 +91,7 @@ impl<'a> Stream<'a> {
                 return Err(corrupt("a block is larger than the frame allows"));
             }
             let (data, rest) =
-                self.input.split_at_checked(len).ok_or_else(|| corrupt("a block is cut"))?;
+                self.input.split_at_checked(len).ok_or_else(|| corrupt("a block is truncated"))?;
             self.input = rest;
             if self.block_checksums && self.get_u32()? != XxHash32::oneshot(0, data) {
                 return Err(corrupt("block checksum mismatch"));
@@ -136,7 +136,7 @@ impl<'a> Stream<'a> {
     }
 
     fn get_u32(&mut self) -> Result<u32, DecompressError> {
-        self.input.try_get_u32_le().map_err(|_| corrupt("the data end too early"))
+        self.input.try_get_u32_le().map_err(|_| corrupt("unexpected end of data"))
     }
 }
 

@@ -73,7 +73,7 @@ impl<'a> Stream<'a> {
         let length =
             usize::try_from(length).map_err(|_| corrupt("a frame's length is negative"))?;
         let (frame, rest) =
-            self.input.split_at_checked(length).ok_or_else(|| corrupt("a frame is cut"))?;
+            self.input.split_at_checked(length).ok_or_else(|| corrupt("a frame is truncated"))?;
         self.input = rest;
         Ok(Some(frame))
     }
@@ -81,10 +81,10 @@ impl<'a> Stream<'a> {
 
 fn skip_frame_header(input: &mut &[u8]) -> Result<bool, DecompressError> {
     let Some(mut rest) = input.strip_prefix(&MAGIC) else { return Ok(false) };
-    let version = rest.try_get_i32().map_err(|_| corrupt("the frame header is cut"))?;
-    rest.try_get_i32().map_err(|_| corrupt("the frame header is cut"))?;
+    let version = rest.try_get_i32().map_err(|_| corrupt("the frame header is truncated"))?;
+    rest.try_get_i32().map_err(|_| corrupt("the frame header is truncated"))?;
     if version < VERSION {
-        return Err(corrupt("unknown version of the frames"));
+        return Err(corrupt("unknown framing version"));
     }
     *input = rest;
     Ok(true)

@@ -57,7 +57,7 @@ impl<'a> Stream<'a> {
                 break;
             }
         }
-        if self.inside_frame { Err(corrupt("the data end too early")) } else { Ok(0) }
+        if self.inside_frame { Err(corrupt("unexpected end of data")) } else { Ok(0) }
     }
 }
 

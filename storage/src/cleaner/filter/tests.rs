@@ -188,7 +188,7 @@ fn a_tombstone_gets_a_horizon_and_goes_when_it_has_passed() {
         assert_eq!(bench.left(&once), [record(100, 1000, "a", Some("1"))]);
         let header = new(&done);
         assert_eq!((header.base_timestamp, header.last_offset()), (NOW_MS + RETENTION_MS, 101));
-        assert!(header.attributes.has_delete_horizon(), "what is rewritten keeps its horizon");
+        assert!(header.attributes.has_delete_horizon(), "a rewritten batch keeps its horizon");
         assert_eq!(bench.run(&twice).1, twice);
     }
 }
@@ -263,7 +263,7 @@ fn aborted_data_goes_and_the_marker_waits_for_its_horizon() {
     let transaction =
         AbortedTxn { first_offset: 100, producer_id: 9, last_offset: 101, last_stable_offset: 102 };
     bench.transactions.add_aborted([transaction]);
-    assert!(bench.run(&data).1.is_empty(), "though it is the last record of its key");
+    assert!(bench.run(&data).1.is_empty(), "aborted, although it is the latest record of its key");
     let (done, out) = bench.run(&abort);
     assert_eq!((out, done.aborted), (abort.clone(), Some(transaction)));
 

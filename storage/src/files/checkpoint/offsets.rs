@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(encode(&some), text.as_bytes());
         assert_eq!(decode(text.as_bytes()).unwrap(), some.into_iter().collect());
         assert_eq!(encode(&BTreeMap::new()), b"0\n0\n");
-        assert_eq!(decode(b"").unwrap(), HashMap::new(), "as Kafka makes it");
+        assert_eq!(decode(b"").unwrap(), HashMap::new(), "Kafka creates empty files");
     }
 
     #[test]

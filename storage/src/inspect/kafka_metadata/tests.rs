@@ -127,7 +127,7 @@ fn gaps_and_damage_in_the_log_are_errors() {
     let mut torn = [data(0, &[1]), data(1, &[2])].concat();
     torn.pop();
     let torn = read(&[(LOG, torn)]).unwrap_err().to_string();
-    assert!(torn.contains(LOG) && torn.contains("damaged at position"), "{torn}");
+    assert!(torn.contains(LOG) && torn.contains("corrupt at position"), "{torn}");
     assert!(matches!(read(&[]), Err(KafkaMetadataError::Empty(_))));
 }
 

@@ -140,7 +140,7 @@ fn plan_partition(
         left.push(Damage {
             file: dir.join(&swap.name),
             position: None,
-            what: "a compaction was interrupted: the next start ends it, repair after that"
+            what: "a compaction was interrupted: start the broker to finish it, then repair again"
                 .to_owned(),
             remedy: Remedy::NextStart,
         });

@@ -234,7 +234,7 @@ fn without_room_to_keep_it_nothing_is_cut() {
         path_contains: ".cut-".to_owned(),
         ..Rule::next(Op::Write, 1, Fault::NoSpace)
     });
-    let error = plan(&fs).apply(&mut |_, _| panic!("nothing is done")).unwrap_err();
+    let error = plan(&fs).apply(&mut |_, _| panic!("no partition should be repaired")).unwrap_err();
     assert!(matches!(error, RepairError::NoRoom(_)), "{error}");
     assert_eq!(content(&mem, SECOND), before);
     faulty.heal();
@@ -278,5 +278,5 @@ fn a_repair_that_is_cut_off_anywhere_goes_on() {
 fn only_a_log_directory_is_repaired() {
     let (_, fs) = stopped();
     let error = Repair::plan(&fs, Path::new(FOLDER)).unwrap_err();
-    assert!(error.to_string().contains("is no log directory"), "{error}");
+    assert!(error.to_string().contains("is not a log directory"), "{error}");
 }

@@ -89,7 +89,7 @@ fn what_was_sealed_is_summed_up_and_what_is_written_is_not() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 3);
-    assert!(lines(&fs).is_empty(), "nobody waited for the sums");
+    assert!(lines(&fs).is_empty(), "checksumming is asynchronous");
     assert!(scrub(&manager).sum_what_is_due());
     assert_eq!(lines(&fs), names(&[0, 10]));
     append_segments(&log, 1);
@@ -155,7 +155,7 @@ fn a_pass_finds_damage_once_and_leaves_it() {
         scrub.pass();
         assert_eq!(manager.damaged_files(), 2);
     }
-    assert_eq!(lines(&fs), names(&[0, 10, 20]), "the sums stay as they are");
+    assert_eq!(lines(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
     // Retention removes the damaged segment: nothing is damaged any more.
     log.delete_records_before(30).unwrap();
     log.delete_old_segments(0).unwrap();
@@ -189,7 +189,7 @@ fn a_stopped_scrub_ends_at_once() {
     let pass = thread::spawn(move || scrub.pass());
     stop.set();
     pass.join().unwrap();
-    assert_eq!(manager.damaged_files(), 0, "what was cut off says nothing");
+    assert_eq!(manager.damaged_files(), 0, "an interrupted scrub reports nothing");
     let config = ScrubConfig { interval: None, bytes_per_second: 1 };
     drop(Scrubber::start(&manager, config).unwrap());
 }
@@ -246,5 +246,9 @@ fn a_scrub_reads_as_fast_as_configured() {
     let at = |bytes_per_second| ScrubConfig { interval: None, bytes_per_second };
     assert_eq!(at(8 << 20).pause_after(4 << 20), Duration::from_millis(500));
     assert_eq!(at(1000).pause_after(4000), Duration::from_secs(4));
-    assert_eq!(at(0).pause_after(2), Duration::from_secs(2), "the slowest there is");
+    assert_eq!(
+        at(0).pause_after(2),
+        Duration::from_secs(2),
+        "the minimum rate is one byte per second"
+    );
 }

@@ -69,7 +69,7 @@ impl Checkpoints {
             (REPLICATION_CHECKPOINT, &self.high_watermarks),
         ];
         for (partition, Claim { checkpoint, end }) in missing_folders(entries, &said) {
-            let what = format!("it says {end} for {partition}, whose folder is missing");
+            let what = format!("it has offset {end} for {partition}, whose directory is missing");
             report.damage(&dir.join(checkpoint), None, Remedy::RepairLog, what);
         }
     }
@@ -118,15 +118,14 @@ pub(super) fn verify(
         report.note(format!("{} holds no partition and no {META_PROPERTIES_FILE}", dir.display()));
     }
     if set_aside > 0 {
-        report.note(format!(
-            "{set_aside} folders that wait for deletion or were set aside were not looked at"
-        ));
+        report
+            .note(format!("skipped {set_aside} directories of deleted, stray or future replicas"));
     }
     let mut checkpoints = Checkpoints::read(fs, dir, report);
     checkpoints.journal_ends = journal_ends;
     if !checkpoints.is_clean && !options.is_live && !folders.is_empty() {
         let why =
-            format!("there is no {CLEAN_SHUTDOWN_FILE}: the next start recovers this directory");
+            format!("there is no {CLEAN_SHUTDOWN_FILE}: the next startup recovers this directory");
         report.note(why);
     }
     checkpoints.missing_folders(dir, entries, options, report);

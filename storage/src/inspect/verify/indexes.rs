@@ -73,7 +73,7 @@ impl IndexCheck {
                 let excess = rows.excess();
                 if excess > 0 && !tolerance.is_unsealed {
                     let bytes = kind.bytes();
-                    let what = format!("{excess} bytes follow the last entry of {bytes}");
+                    let what = format!("{excess} bytes follow the last {bytes}-byte entry");
                     check.damage = Some((Some(rows.end() - excess), what));
                 }
                 check.rows = Some(rows);
@@ -122,7 +122,12 @@ impl IndexCheck {
             }
             Some((at, offset)) => {
                 *pending = None;
-                Err((at, format!("its entry says that a batch ends with offset {offset}")))
+                Err((
+                    at,
+                    format!(
+                        "an entry has offset {offset}, which is not the last offset of any batch"
+                    ),
+                ))
             }
             None => Ok(()),
         }
@@ -133,13 +138,16 @@ impl IndexCheck {
         if let Rule::Offsets { pending: Some((at, offset)), .. } = self.rule
             && !self.tolerance.may_be_ahead
         {
-            self.fail(at, format!("its entry says that a batch ends with offset {offset}"));
+            self.fail(
+                at,
+                format!("an entry has offset {offset}, which is not the last offset of any batch"),
+            );
         }
         if let Some((at, row)) = self.next
             && !(self.tolerance.may_be_ahead && self.tolerance.is_unsealed)
             && !self.is_padding(at, row)
         {
-            self.fail(at, "its entry points behind the end of the segment".to_owned());
+            self.fail(at, "an entry points past the end of the segment".to_owned());
         }
         let Some((position, what)) = self.damage else { return true };
         report.damage(&self.path, position, Remedy::DeleteIndex, what);
@@ -195,35 +203,38 @@ impl Rule {
             (Self::Offsets { last, pending }, Row::Offset { offset, position }) => {
                 if last.is_some_and(|(o, p)| offset <= o || position <= p) {
                     return Err(format!(
-                        "its entries do not rise: offset {offset}, position {position}"
+                        "entries are not increasing: offset {offset}, position {position}"
                     ));
                 }
                 *last = Some((offset, position));
                 if u64::from(position) != batch_position {
-                    return Err(format!("its entry points to {position}, where no batch begins"));
+                    return Err(format!(
+                        "an entry points to position {position}, where no batch starts"
+                    ));
                 }
                 if offset > header.last_offset() {
                     *pending = Some((at, offset));
                 } else if offset < header.last_offset() {
                     let end = header.last_offset();
                     return Err(format!(
-                        "its entry has offset {offset}, the batch ends with {end}"
+                        "an entry has offset {offset}, but its batch ends at offset {end}"
                     ));
                 }
             }
             (Self::Times { last, max_timestamp }, Row::Time { timestamp, offset }) => {
                 if last.is_some_and(|(t, o)| timestamp <= t || offset < o) {
                     return Err(format!(
-                        "its entries do not rise: time {timestamp}, offset {offset}"
+                        "entries are not increasing: timestamp {timestamp}, offset {offset}"
                     ));
                 }
                 *last = Some((timestamp, offset));
                 if offset < header.base_offset {
-                    return Err(format!("its entry has offset {offset}, which no batch holds"));
+                    return Err(format!("an entry has offset {offset}, which is in no batch"));
                 }
                 if timestamp != *max_timestamp || timestamp != header.max_timestamp {
                     return Err(format!(
-                        "its entry has time {timestamp} at offset {offset}, the largest up to there is {max_timestamp}"
+                        "an entry has timestamp {timestamp} at offset {offset}, but the largest \
+                         timestamp up to that offset is {max_timestamp}"
                     ));
                 }
             }

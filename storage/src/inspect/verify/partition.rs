@@ -81,7 +81,7 @@ fn look(
     let bases: Vec<i64> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         let dir = dir.display();
-        report.note(format!("{dir}: a compaction was interrupted, the next start finishes it"));
+        report.note(format!("{dir}: a compaction was interrupted; the next startup finishes it"));
         // Which offsets it has taken is not known here.
         facts.compacted_up_to = Some(i64::MAX);
     }
@@ -146,7 +146,7 @@ fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut Report) -> LeaderEpochCache
     let damage = match read_file(fs, &file, EPOCHS_BYTES_MAX) {
         Ok(bytes) => match LeaderEpochCache::decode(&bytes) {
             Ok(epochs) if bytes.is_empty() || epochs.encode() == bytes => return epochs,
-            Ok(_) => "its epochs contradict one another".to_owned(),
+            Ok(_) => "its epochs are inconsistent".to_owned(),
             Err(error) => error.to_string(),
         },
         Err(error) if is_gone(&error) => return LeaderEpochCache::new(),
@@ -186,7 +186,8 @@ fn check_range(
     let parent = dir.parent().unwrap_or(Path::new(""));
     let mut check = |offset: Option<i64>, name: &str, remedy, applies: bool| {
         if let Some(offset) = offset.filter(|offset| *offset > end && applies) {
-            let what = format!("it says {offset} for {partition}, which ends at offset {end}");
+            let what =
+                format!("it has offset {offset} for {partition}, which ends at offset {end}");
             report.damage(&parent.join(name), None, remedy, what);
         }
     };
@@ -201,7 +202,7 @@ fn check_range(
     if let Some(latest) = epochs.latest().filter(|latest| latest.start_offset > end && clean) {
         let file = dir.join(LEADER_EPOCH_CHECKPOINT);
         let (epoch, offset) = (latest.epoch, latest.start_offset);
-        let what = format!("epoch {epoch} begins at offset {offset}, the log ends at {end}");
+        let what = format!("epoch {epoch} starts at offset {offset}, but the log ends at {end}");
         report.damage(&file, None, Remedy::DeleteEpochs, what);
     }
 }
@@ -212,7 +213,7 @@ fn check_start(dir: &Path, first: i64, epochs: &LeaderEpochCache, report: &mut R
     if known < first {
         let file = path(dir, known, LOG_SUFFIX);
         let what = format!(
-            "it is missing: the log begins at offset {first}, {LEADER_EPOCH_CHECKPOINT} at {known}"
+            "it is missing: the log starts at offset {first}, but {LEADER_EPOCH_CHECKPOINT} starts at {known}"
         );
         report.damage(&file, None, Remedy::RestoreFile, what);
     }
@@ -247,10 +248,18 @@ fn check_snapshot(fs: &dyn Fs, file: &Path, offset: i64, end: Option<i64>) -> Fo
     let entries = snapshot::decode(&bytes).map_err(|error| (None, error.to_string()))?;
     if let Some(entry) = entries.iter().find(|entry| entry.last_data_offset() >= offset) {
         let (producer, last) = (entry.producer_id(), entry.last_data_offset());
-        return Err((None, format!("producer {producer} has written offset {last} in it already")));
+        return Err((
+            None,
+            format!(
+                "producer {producer} has last offset {last}, which is not below the snapshot's offset"
+            ),
+        ));
     }
     if let Some(end) = end.filter(|end| offset > *end) {
-        return Err((None, format!("it is of offset {offset}, the log ends at {end}")));
+        return Err((
+            None,
+            format!("the snapshot is at offset {offset}, but the log ends at {end}"),
+        ));
     }
     Ok(())
 }
@@ -262,7 +271,7 @@ fn check_batches(fs: &dyn Fs, file: &Path) -> Found {
         let position = reader.position();
         match reader.next_batch() {
             Ok(Some(batch)) if batch.is_valid() => {}
-            Ok(Some(_)) => return Err((Some(position), "the checksum does not fit".to_owned())),
+            Ok(Some(_)) => return Err((Some(position), "checksum mismatch".to_owned())),
             Ok(None) => return Ok(()),
             Err(error) => return Err((Some(position), error.to_string())),
         }

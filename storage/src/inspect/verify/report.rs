@@ -66,39 +66,38 @@ impl Remedy {
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NextStart => "the next start recovers the log: what was never promised is cut off here",
+            Self::NextStart => "the next startup recovers the log and truncates it here; no durably acknowledged record is lost",
             Self::RepairLog => {
-                "restore the partition from a copy, or see what \
-                 'barnabas storage repair --dry-run' would keep"
+                "restore the partition from a backup, or preview a repair with 'barnabas storage \
+                 repair --dry-run'"
             }
-            Self::DeleteIndex => "stop the broker and delete the file: it is made anew from the log",
+            Self::DeleteIndex => "stop the broker and delete the file: it is rebuilt from the log",
             Self::DeleteIndexes => {
-                "stop the broker and delete the three indexes of this segment: \
-                 they are made anew from the log"
+                "stop the broker and delete the three indexes of this segment: they are rebuilt from the log"
             }
             Self::DeleteSnapshot => {
-                "stop the broker and delete the file: the log tells what it held"
+                "stop the broker and delete the file: the producer state is rebuilt from the log"
             }
             Self::DeleteEpochs => {
-                "stop the broker, delete the file and .kafka_cleanshutdown: \
-                 the next start reads the epochs from the log"
+                "stop the broker, delete the file and .kafka_cleanshutdown: the next startup \
+                 rebuilds the epochs from the log"
             }
-            Self::DeleteSums => "stop the broker and delete the file: it is made anew",
-            Self::DeleteCheckpoint => "stop the broker and delete the file: the next start does without",
+            Self::DeleteSums => "stop the broker and delete the file: it is rebuilt",
+            Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
             Self::EditLogStart => {
-                "stop the broker and correct the line by hand: without it deleted records may show again"
+                "stop the broker and correct the line by hand: without it, deleted records may reappear"
             }
             Self::DeletePartitionMetadata => {
-                "stop the broker and delete the file: the metadata knows the topic's id"
+                "stop the broker and delete the file: the topic ID is restored from the metadata"
             }
-            Self::RestoreFile => "restore the file from a copy",
+            Self::RestoreFile => "restore the file from a backup",
             Self::RestoreJournal => {
-                "restore the file from a copy; the partitions were looked at without it"
+                "restore the file from a backup; the partitions were verified without it"
             }
             Self::RestoreMetadata => {
-                "where this node is the only controller, restore the whole folder from a copy that \
-                 was made while the node was stopped: \
-                 what was changed since then of topics, settings and their like is lost, and no record"
+                "if this node is the only controller, restore the whole directory from a backup \
+                 taken while the node was stopped: later changes to topics, configs and other \
+                 metadata are lost, but no records"
             }
         })
     }

@@ -129,7 +129,7 @@ impl LogWalk<'_, '_> {
     ) -> Result<(), Stop> {
         let due = self.next_offset.unwrap_or(place.base);
         if place.base < due {
-            let what = format!("it begins at offset {}, where {due} is due", place.base);
+            let what = format!("it starts at offset {}, expected at least {due}", place.base);
             return Err(Stop { position: 0, what, is_torn: false });
         }
         let mut told = 0;
@@ -181,7 +181,7 @@ impl LogWalk<'_, '_> {
         let is_compacted = self.facts.compacted_up_to.is_some_and(|end| due < end);
         if !is_compacted && checks.gap.is_none() {
             let found = batch.header.base_offset;
-            let what = format!("the batch has offset {found}, where {due} is due");
+            let what = format!("the batch has offset {found}, expected {due}");
             checks.gap = Some((batch.position, what));
         }
     }
@@ -208,7 +208,7 @@ impl LogWalk<'_, '_> {
         let other = expected.into_iter().find(|expected| *expected != epoch);
         if let Some(other) = other.filter(|_| !(epoch > latest && may_lag)) {
             let file = LEADER_EPOCH_CHECKPOINT;
-            fail(format!("the batch is of leader epoch {epoch}, {file} says {other}"));
+            fail(format!("the batch has leader epoch {epoch}, but {file} has {other}"));
         }
     }
 
@@ -296,7 +296,7 @@ impl LogWalk<'_, '_> {
             // How far the log was compacted is only certain after a clean stop.
             let file = file.display();
             self.report.note(format!(
-                "{file} at position {position}: {what}: fine if the log was just compacted"
+                "{file} at position {position}: {what}; this is normal if the log was just compacted"
             ));
         }
         match (epoch.filter(|_| sum_fits != Some(true)), sum_fits) {
@@ -311,8 +311,8 @@ impl LogWalk<'_, '_> {
     }
 }
 
-const NOT_AS_SEALED: &str = "its bytes are not those that were sealed \
-    (if Kafka has written here since, delete barnabas-sealed)";
+const NOT_AS_SEALED: &str = "its contents have changed since it was sealed (if Kafka has written here since, delete \
+     barnabas-sealed)";
 
 fn name_of(file: &Path) -> String {
     file.file_name().unwrap_or_default().to_string_lossy().into_owned()
@@ -327,18 +327,18 @@ fn check_header(
     if !batch.is_valid() {
         let (stored, computed) = (header.crc, batch.computed_crc);
         return Err(format!(
-            "the checksum does not fit (stored crc = {stored}, computed crc = {computed})"
+            "checksum mismatch (stored crc = {stored}, computed crc = {computed})"
         ));
     }
     let (first, last) = (header.base_offset, header.last_offset());
     if first < offset_min || header.last_offset_delta < 0 {
         return Err(format!(
-            "the batch has the offsets {first} to {last}, where {offset_min} is due"
+            "the batch has offsets {first} to {last}, expected at least {offset_min}"
         ));
     }
     if relative(place.base, last).is_none() || place.next_base.is_some_and(|next| last >= next) {
         return Err(format!(
-            "the batch has the offsets {first} to {last}, which lie behind this segment"
+            "the batch has offsets {first} to {last}, which are beyond this segment"
         ));
     }
     Ok(())
@@ -349,7 +349,7 @@ fn check_header(
 fn check_records(view: &BatchView<'_>) -> Result<(), String> {
     let header = view.header();
     if header.records_count < 0 {
-        return Err(format!("the batch announces {} records", header.records_count));
+        return Err(format!("the batch has the invalid record count {}", header.records_count));
     }
     let is_free = header.attributes.compression() == Ok(Compression::None);
     let (mut delta_min, mut misplaced) = (0, None);
@@ -363,7 +363,7 @@ fn check_records(view: &BatchView<'_>) -> Result<(), String> {
     read.map_err(|error| error.to_string())?;
     match misplaced {
         Some(delta) => {
-            Err(format!("a record has offset {}, out of its order", header.offset_of(delta)))
+            Err(format!("a record has the out-of-order offset {}", header.offset_of(delta)))
         }
         None => Ok(()),
     }

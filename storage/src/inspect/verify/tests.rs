@@ -207,7 +207,7 @@ fn the_file_that_is_wrong_is_named() {
     bytes[15] ^= 1;
     replace_file(&fs, &log, &bytes).unwrap();
     let said = damage_of(&look(&fs, DIR), "00000000000000000000.log");
-    assert!(said.contains("at position 0: the batch is of leader epoch 1"), "{said}");
+    assert!(said.contains("at position 0: the batch has leader epoch 1"), "{said}");
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn offsets_may_be_missing_only_where_the_log_was_compacted() {
         fs.remove_file(&file(index)).unwrap();
     }
     let said = damage(&fs);
-    assert!(said.contains("the batch has offset 78, where 70 is due"), "{said}");
+    assert!(said.contains("the batch has offset 78, expected 70"), "{said}");
     // After a crash the checkpoint may be older than the last compaction.
     let marker = Path::new("/logs/.kafka_cleanshutdown");
     fs.remove_file(marker).unwrap();
@@ -261,7 +261,8 @@ fn checkpoints_beyond_the_log_are_found() {
         let path = Path::new(DIR).join(name);
         replace_file(&fs, &path, b"0\n1\norders 0 73\n").unwrap();
         let said = damage(&fs);
-        let wanted = format!("/logs/{name}: it says 73 for orders-0, which ends at offset 72");
+        let wanted =
+            format!("/logs/{name}: it has offset 73 for orders-0, which ends at offset 72");
         assert!(said.starts_with(&wanted), "{said}");
         replace_file(&fs, &path, b"0\n1\norders 0 x\n").unwrap();
         assert!(damage(&fs).contains("malformed line 3"));
@@ -374,10 +375,10 @@ fn folders_that_are_no_log_directory_are_told_apart() {
     replace_file(&fs, &snapshot, b"BNMETA").unwrap();
     let fs: Arc<dyn Fs> = Arc::new(fs);
     let error = verify(&fs, metadata, Options::default(), &mut |_| {}).unwrap_err().to_string();
-    assert!(error.contains("Barnabas's own metadata"), "{error}");
+    assert!(error.contains("Barnabas's metadata directory"), "{error}");
     assert_eq!(crate::inspect::info::describe(&fs, Path::new(DIR)).unwrap().partitions.len(), 1);
     for folder in [Path::new(FOLDER), metadata] {
         let error = crate::inspect::info::describe(&fs, folder).unwrap_err().to_string();
-        assert!(error.contains("no log directory"), "{error}");
+        assert!(error.contains("not a log directory"), "{error}");
     }
 }

@@ -122,7 +122,9 @@ impl TxnCheck {
             && self.damage.is_none()
             && !self.may_lag
         {
-            let what = format!("its entry names offset {last_offset}, where nothing was aborted");
+            let what = format!(
+                "an entry has last offset {last_offset}, where the log has no abort marker"
+            );
             self.damage = Some((Some(at), what));
         }
         let Some((position, what)) = self.damage else { return true };
@@ -158,16 +160,18 @@ fn check(
         return Ok(());
     };
     if version != 0 {
-        return Err(format!("its entry is of version {version}"));
+        return Err(format!("an entry has the unsupported version {version}"));
     }
     if producer_id != marker_of {
-        return Err(format!("its entry is of producer {producer_id}, the marker of {marker_of}"));
+        return Err(format!(
+            "an entry has producer {producer_id}, but its marker has producer {marker_of}"
+        ));
     }
     if first_offset > last_offset || !is_first(first_offset) {
-        return Err(format!("its entry begins at offset {first_offset}"));
+        return Err(format!("an entry has the wrong first offset {first_offset}"));
     }
     if last_stable_offset > last_offset + 1 || !is_stable(last_stable_offset) {
-        return Err(format!("its entry has the last stable offset {last_stable_offset}"));
+        return Err(format!("an entry has the wrong last stable offset {last_stable_offset}"));
     }
     Ok(())
 }

@@ -199,7 +199,10 @@ impl World {
             }
             let known = started.durable_ends.get(&partition.key).copied().unwrap_or(0);
             assert!(known >= self.noted[p], "{p}: {known} {}", self.noted[p]);
-            assert!(known <= partition.bytes.len() as i64, "{p}: {known} is not there");
+            assert!(
+                known <= partition.bytes.len() as i64,
+                "{p}: durable end {known} is past the end"
+            );
         }
     }
 }

@@ -43,7 +43,7 @@ pub enum SnapshotError {
         "Snapshot is corrupt (CRC is no longer valid). Stored crc: {stored}. Computed crc: {computed}"
     )]
     Crc { stored: u32, computed: u32 },
-    #[error("Snapshot announces {count} entries in {len} bytes")]
+    #[error("Snapshot has the invalid entry count {count} for {len} bytes")]
     Count { count: i32, len: usize },
 }
 

@@ -73,7 +73,7 @@ fn the_last_five_batches_are_duplicates_with_their_old_offsets() {
     let state = with_sequences(0, 0, 9);
     for sequence in 5..=9 {
         let Ok(Verdict::Duplicate(original)) = check(&state, batch(0, sequence, 1)) else {
-            panic!("sequence {sequence} is no duplicate");
+            panic!("sequence {sequence} is not a duplicate");
         };
         assert_eq!(
             (original.base_offset(), original.last_offset),
@@ -204,7 +204,11 @@ fn what_is_unstable_begins_with_the_first_transaction_that_readers_cannot_judge(
     assert_eq!((first.first_offset, first.last_stable_offset), (10, 27));
     assert_eq!((state.first_undecided_offset(), state.first_unstable_offset()), (None, Some(10)));
     state.on_high_watermark(26);
-    assert_eq!(state.first_unstable_offset(), Some(10), "its marker is at 26 and not seen yet");
+    assert_eq!(
+        state.first_unstable_offset(),
+        Some(10),
+        "its marker at 26 is not below the high watermark yet"
+    );
     state.on_high_watermark(27);
     assert_eq!(state.first_unstable_offset(), None);
     // What is open survives a snapshot, what is ended does not matter after one.

@@ -135,13 +135,16 @@ mod tests {
         let first = batch(1, 0, 0);
         assert!(!asked.admits(&first, Verification::Missing));
         let guard = asked.begin(&first);
-        assert_eq!(asked.begin(&batch(1, 0, 1)), guard, "the same transaction, asked about twice");
+        assert_eq!(asked.begin(&batch(1, 0, 1)), guard, "the same transaction, verified twice");
         assert!(asked.admits(&first, Verification::Done(guard)));
         assert!(!asked.admits(&batch(2, 0, 0), Verification::Done(guard)));
         asked.end(1);
         assert!(!asked.admits(&first, Verification::Done(guard)));
         let next = asked.begin(&first);
-        assert!(!asked.admits(&first, Verification::Done(guard)), "another transaction's answer");
+        assert!(
+            !asked.admits(&first, Verification::Done(guard)),
+            "the guard of an earlier transaction"
+        );
         assert!(asked.admits(&first, Verification::Done(next)));
     }
 
@@ -154,12 +157,12 @@ mod tests {
             assert!(asked.check_sequence(&batch(1, 0, later)).is_err(), "{later} before {lowest}");
             assert!(asked.check_sequence(&batch(1, 0, lowest)).is_ok());
             assert!(asked.check_sequence(&batch(1, 0, earlier)).is_ok());
-            assert!(asked.check_sequence(&batch(1, 1, later)).is_ok(), "of another epoch");
+            assert!(asked.check_sequence(&batch(1, 1, later)).is_ok(), "a different epoch");
             asked.end(1);
         }
         asked.begin(&batch(1, 0, 7));
         asked.begin(&batch(1, 1, 9));
-        assert!(asked.check_sequence(&batch(1, 1, 9)).is_ok(), "a new epoch begins anew");
+        assert!(asked.check_sequence(&batch(1, 1, 9)).is_ok(), "a new epoch resets the sequence");
     }
 
     #[test]

@@ -29,9 +29,9 @@ impl Opening<'_> {
         let (kept_in, what) = (
             kept.to_string(),
             match &follows {
-                None => "Cutting off a write that was not finished",
+                None => "Truncating an incomplete write",
                 Some(_) => {
-                    "Cutting the log off at a hole: what follows was written, but never synced"
+                    "Truncating the log at a hole: the data after it was written but never fsynced"
                 }
             },
         );

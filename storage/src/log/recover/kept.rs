@@ -75,8 +75,10 @@ impl Kept {
                 self.bytes += kept_end - start;
                 self.files.push(to);
                 if kept_end < used {
-                    self.lost =
-                        Some((used - kept_end, format!("a file keeps {TAIL_BYTES_MAX} bytes")));
+                    self.lost = Some((
+                        used - kept_end,
+                        format!("a saved file is limited to {TAIL_BYTES_MAX} bytes"),
+                    ));
                 }
                 Ok(())
             }
@@ -111,14 +113,14 @@ impl Kept {
 impl fmt::Display for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.files.as_slice() {
-            [] => write!(f, "no file, there was nothing in it")?,
+            [] => write!(f, "no file, because there was no data")?,
             [first, rest @ ..] => {
                 write!(f, "{}", first.display())?;
                 rest.iter().try_for_each(|file| write!(f, ", {}", file.display()))?;
             }
         }
         if let Some((bytes, why)) = &self.lost {
-            write!(f, " ({bytes} bytes are not kept: {why})")?;
+            write!(f, " ({bytes} bytes were not saved: {why})")?;
         }
         Ok(())
     }
@@ -137,9 +139,9 @@ pub(super) fn bound(fs: &dyn Fs, dir: &Path) {
         .collect();
     kept.sort_by_key(|(age, _)| *age);
     for (_, path) in kept.into_iter().skip(FILES_MAX) {
-        tracing::warn!(path = %path.display(), "Removing the oldest of too many files with cut bytes");
+        tracing::warn!(path = %path.display(), "Too many files with truncated bytes; deleting the oldest");
         if let Err(error) = fs.remove_file(&path) {
-            tracing::warn!(path = %path.display(), %error, "Cannot remove it");
+            tracing::warn!(path = %path.display(), %error, "Failed to delete a file with truncated bytes");
         }
     }
 }

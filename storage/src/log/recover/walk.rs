@@ -70,7 +70,7 @@ impl Opening<'_> {
         if !is_gap || is_compacted {
             return None;
         }
-        let reason = format!("it ends at offset {next_offset}, and {next} follows");
+        let reason = format!("it ends at offset {next_offset}, but the next segment is {next}");
         let error = segment.corrupt(segment.size(), reason);
         Some(Damage { segment: before, valid_bytes: segment.size(), error })
     }

@@ -298,11 +298,11 @@ fn retention_lets_a_sync_finish() {
         log.sync_files(&plan).unwrap();
         log.publish_durable(plan).call(&log);
         drop(syncing);
-        assert!(early.is_err(), "segments went while they were synced");
+        assert!(early.is_err(), "segments were deleted during their fsync");
         assert_eq!(is_done.recv().unwrap(), 2);
     });
     let unsealed = log.lock_writer().rolled.unsealed.len();
-    assert_eq!(unsealed, 0, "no index is written for what is deleted");
+    assert_eq!(unsealed, 0, "no index is written for a deleted segment");
 }
 
 #[test]

@@ -281,9 +281,9 @@ fn what_is_open_young_or_not_on_the_disk_is_left_alone() {
     for _ in 0..9 {
         put(&log, BatchBuilder::new(), &[("x", Some("a value that takes some room"))]);
     }
-    assert!(end(&log) <= first.base_offset, "not synced yet");
+    assert!(end(&log) <= first.base_offset, "not flushed yet");
     log.flush().unwrap();
-    assert!(end(&log) <= first.base_offset, "not decided yet");
+    assert!(end(&log) <= first.base_offset, "the transaction is still open");
     end_transaction(&log, 7, true);
     log.flush().unwrap();
     assert!(end(&log) > first.base_offset);
@@ -492,7 +492,7 @@ fn every_crash_leaves_a_log_with_the_same_last_values() {
             if power_cut {
                 disk.mem.crash();
             }
-            let what = format!("at operation {at}, power cut: {power_cut}");
+            let what = format!("at operation {at}, power failure: {power_cut}");
             // The start may die too; the next one goes on where it ended.
             for start in 0..3 {
                 let dying =

@@ -173,7 +173,7 @@ fn a_wait_ends_with_the_leadership_whatever_is_written_there_later() {
     log.append_as_leader(&batch(2, 0), 4, RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 2, 4);
     log.become_leader(5);
-    assert!(waits.try_recv().is_err(), "the log goes on with it");
+    assert!(waits.try_recv().is_err(), "a new epoch of the same leader keeps the waiter");
     log.become_follower(6);
     assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
     log.truncate_to(0, 6).unwrap();
@@ -198,19 +198,22 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
     log.set_committed(Committed::UpTo(2));
     assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
     log.set_committed(Committed::UpTo(1));
-    assert_eq!(log.high_watermark(), 2, "it never goes back");
+    assert_eq!(log.high_watermark(), 2, "the high watermark never decreases");
     log.context.sync_queue.run_pending();
     assert_eq!(
         (second.try_recv().is_err(), log.durable_end()),
         (true, 0),
-        "nobody asked for a sync"
+        "no fsync was requested"
     );
 
     // The others are gone. What is here has to be on the disk before anybody hears of it.
     log.set_committed(Committed::Alone);
     assert_eq!((second.try_recv().is_err(), log.high_watermark()), (true, 2));
     let again = wait_for(&log, 2, 1);
-    assert!(again.try_recv().is_err(), "committed once, but by whom?");
+    assert!(
+        again.try_recv().is_err(),
+        "committed earlier, but not durable on the only replica left"
+    );
     log.context.sync_queue.run_pending();
     assert_eq!((second.try_recv(), again.try_recv()), (Ok(Ok(4)), Ok(Ok(4))));
     assert_eq!(log.high_watermark(), 4);
@@ -230,7 +233,7 @@ fn who_waited_for_others_gets_a_sync_when_they_are_gone() {
     log.append_as_leader(&batch(2, 0), 1, RequiredAcks::Leader, 0).unwrap();
     let waits = wait_for(&log, 2, 1);
     log.set_committed(Committed::Alone);
-    assert!(waits.try_recv().is_err(), "it is on no disk");
+    assert!(waits.try_recv().is_err(), "not fsynced yet");
     log.context.sync_queue.run_pending();
     assert_eq!(waits.try_recv(), Ok(Ok(2)));
 }
@@ -259,7 +262,7 @@ fn alone_a_leader_syncs_and_still_waits_for_who_is_about_to_join() {
     assert_eq!((first.try_recv().is_err(), log.high_watermark()), (true, 0), "not synced yet");
     log.context.sync_queue.run_pending();
     assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
-    assert!(second.try_recv().is_err(), "the newcomer does not have it");
+    assert!(second.try_recv().is_err(), "the joining replica does not have it");
     log.set_committed(Committed::Alone);
     assert_eq!((second.try_recv(), log.high_watermark()), (Ok(Ok(4)), 4));
 }

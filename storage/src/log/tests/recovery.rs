@@ -63,7 +63,7 @@ fn a_log_that_was_led_but_never_written_stops_cleanly() {
     log.flush().unwrap();
     log.close().unwrap();
     assert_eq!(log.context.dir.offline_reason(), None);
-    assert!(disk.mem.list(Disk::path()).is_err(), "no directory was made");
+    assert!(disk.mem.list(Disk::path()).is_err(), "no directory was created");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn damage_in_what_was_durable_is_refused_and_nothing_is_touched() {
         let error = disk.try_open().unwrap_err();
         assert!(matches!(error, OpenLogError::DurableDataDamaged { durable_end: 5, .. }));
         let text = error.to_string();
-        assert!(text.contains(&format!("{LOG} is damaged at position {}", 2 * size)), "{text}");
+        assert!(text.contains(&format!("{LOG} is corrupt at position {}", 2 * size)), "{text}");
         assert!(text.contains("`barnabas storage repair /logs --dry-run`"), "{text}");
         assert_eq!((content(&disk, LOG), disk.names()), (before, names));
     }
@@ -150,7 +150,7 @@ fn what_was_cut_at_the_same_place_before_is_not_overwritten() {
     assert_eq!((kept(""), kept("-2")), (b"first".to_vec(), b"second".to_vec()));
     assert!(kept("-3").starts_with(b"third\0") && kept("-3").len() < 100);
     let count = || disk.names().iter().filter(|name| name.contains(".cut-")).count();
-    assert_eq!(count(), 3, "zeros hold nothing");
+    assert_eq!(count(), 3, "a tail of zeros is not saved");
     for number in 0..2 * kept::FILES_MAX {
         torn(format!("again {number}").as_bytes());
     }
@@ -278,7 +278,7 @@ fn a_cut_takes_later_segments_along() {
     disk.mem.open(path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
     disk.durable_end = 6;
     let error = disk.try_open().unwrap_err();
-    assert!(error.to_string().contains("it ends at offset 4, and"), "{error}");
+    assert!(error.to_string().contains("it ends at offset 4, but the next segment is"), "{error}");
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn a_start_beyond_the_end_is_refused_after_a_clean_stop() {
     log.close().unwrap();
     (disk.log_start_offset, disk.clean) = (50, true);
     let error = disk.try_open().unwrap_err();
-    assert!(error.to_string().contains("begins at offset 50, but it ends at offset 10"), "{error}");
+    assert!(error.to_string().contains("starts at offset 50, but it ends at offset 10"), "{error}");
     disk.log_start_offset = 0;
     assert_eq!(batches(&disk.open(), 0).len(), 5);
 }

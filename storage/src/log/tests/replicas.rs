@@ -177,9 +177,15 @@ impl Pair {
 
     fn check(&mut self) {
         let (leader, follower) = self.logs();
-        assert!(whole(leader, i64::MAX).starts_with(&self.committed), "what was committed is gone");
+        assert!(
+            whole(leader, i64::MAX).starts_with(&self.committed),
+            "committed records were lost"
+        );
         let seen = whole(follower, follower.high_watermark());
-        assert!(whole(leader, i64::MAX).starts_with(&seen), "a follower shows something else");
+        assert!(
+            whole(leader, i64::MAX).starts_with(&seen),
+            "the follower exposes diverged records"
+        );
         let committed = whole(leader, leader.high_watermark());
         if committed.len() > self.committed.len() {
             self.committed = committed;

@@ -126,7 +126,10 @@ fn a_transaction_begins_only_while_its_coordinator_says_so() {
     assert!(attempt(&first, Verification::Missing).unwrap().duplicate);
 
     commit(&log, 1);
-    assert!(attempt(&first, Verification::Missing).unwrap().duplicate, "its answer was lost");
+    assert!(
+        attempt(&first, Verification::Missing).unwrap().duplicate,
+        "a retry after a lost response"
+    );
     let late = data(1, 3, 1);
     let verified = guard(&late);
     // Between the coordinator's answer and the append.
@@ -153,7 +156,7 @@ fn who_has_read_all_records_is_not_behind() {
     append(&log, &batch(2, 0));
     assert_eq!((log.unread(0), log.unread(2), log.unread(9)), (2, 0, 0));
     append(&log, &data(1, 0, 3));
-    assert_eq!(log.unread(2), 0, "nobody can read it yet");
+    assert_eq!(log.unread(2), 0, "an open transaction is not readable yet");
     append(&log, &data(2, 0, 1));
     assert_eq!((commit(&log, 1), abort(&log, 2)), (6, 7));
     assert_eq!((log.unread(6), log.unread(7), log.unread(8)), (0, 0, 0));

@@ -33,7 +33,7 @@ fn an_idle_cleaner_waits_as_long_as_configured() {
     let looks = configure(&manager, &patient);
     looks.recv().unwrap();
     let eager = configure(&manager, &CleanerConfig { backoff_ms: 1, ..patient });
-    assert_eq!(looks.try_iter().count(), 0, "the first one is over, after one look");
+    assert_eq!(looks.try_iter().count(), 0, "the first thread must stop after one search");
     for _ in 0..10 {
         eager.recv().unwrap();
     }
@@ -48,5 +48,5 @@ fn cleaners_without_memory_do_not_run_but_know_their_settings() {
         CleanerConfig { io_buffer_load_factor: 0.0, backoff_ms: 7, ..CleanerConfig::default() };
     let looks = configure(&manager, &useless);
     assert_eq!(manager.cleaner_config(), useless);
-    assert!(looks.recv().is_err(), "there is no thread");
+    assert!(looks.recv().is_err(), "no cleaner thread may run");
 }

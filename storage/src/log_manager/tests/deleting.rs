@@ -98,7 +98,7 @@ fn a_partition_that_was_removed_does_not_come_back_in_part() {
         assert_eq!(folders(&machine, "-delete"), 0);
         machine.mem.cut_power(PowerCut::AnyOrder, seed);
         drop((log, manager));
-        assert_eq!(folders(&machine, "orders-0"), 0, "it is back with seed {seed}");
+        assert_eq!(folders(&machine, "orders-0"), 0, "the partition reappeared with seed {seed}");
         let (_, report) = machine.start();
         assert_eq!((report.logs, report.failed.len()), (0, 0));
     }

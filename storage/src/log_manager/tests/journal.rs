@@ -140,7 +140,7 @@ fn a_small_journal_is_used_again_and_again() {
         run(&logs[0]);
         assert!(asked.iter().all(|answer| answer.try_recv().unwrap().is_ok()), "{round}");
     }
-    assert!(logs[0].recovery_point() > 0, "debts are settled on the way");
+    assert!(logs[0].recovery_point() > 0, "dirty ranges must be flushed along the way");
     let len = machine.mem.metadata(Path::new("/a/barnabas-journal")).unwrap().len;
     assert!(len <= (64 << 10) + 4096, "{len}");
     let ends: Vec<i64> = logs.iter().map(|log| log.log_end_offset()).collect();
@@ -236,7 +236,10 @@ fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_i
     let before = syncs(&machine);
     drop(ask(&log, 1));
     run(&log);
-    assert!(syncs(&machine) > before && log.recovery_point() == 5, "its own file is synced");
+    assert!(
+        syncs(&machine) > before && log.recovery_point() == 5,
+        "the segment file must be fsynced"
+    );
     machine.crash(manager);
     assert_eq!(log_of(&machine.start().0, 1).log_end_offset(), 5);
 }
@@ -263,7 +266,7 @@ fn a_failed_sync_of_the_journal_is_final_for_its_directory_alone() {
     assert!(logs[a].append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
     run(&logs[a]);
     logs[a].sync_queue().settle_all();
-    assert_eq!(syncs(&machine), before, "a sync is never repeated");
+    assert_eq!(syncs(&machine), before, "a failed fsync must not be retried");
     let good = ask(&logs[b], 1);
     run(&logs[b]);
     assert_eq!(good.try_recv(), Ok(Ok(2)));
@@ -300,7 +303,7 @@ fn a_damaged_journal_takes_its_directory_offline_with_one_sentence() {
     file.sync_data().unwrap();
     machine.crash(manager);
     let error = machine.try_start().unwrap_err().to_string();
-    assert!(error.contains("/a/barnabas-journal is damaged at position 0"), "{error}");
+    assert!(error.contains("/a/barnabas-journal is corrupt at position 0"), "{error}");
 }
 
 #[test]
@@ -383,5 +386,5 @@ fn no_ack_is_lost_to_a_cut_at_any_write_or_sync() {
             }
         }
     }
-    assert!(cut_short > 100, "only {cut_short} histories were cut short");
+    assert!(cut_short > 100, "only {cut_short} histories were interrupted");
 }

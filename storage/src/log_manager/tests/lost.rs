@@ -99,7 +99,11 @@ fn a_missing_folder_is_reported_and_forgotten_by_a_repair() {
     let report = verify(&fs, Path::new("/a"), Options::default(), &mut |_| {}).unwrap();
     assert_eq!(report.damages.len(), 1, "{:?}", report.damages);
     assert_eq!(report.damages[0].remedy, Remedy::RepairLog);
-    assert!(report.damages[0].what.contains("it says 5 for orders-0"), "{}", report.damages[0]);
+    assert!(
+        report.damages[0].what.contains("it has offset 5 for orders-0"),
+        "{}",
+        report.damages[0]
+    );
 
     let repair = Repair::plan(&fs, Path::new("/a")).unwrap();
     let [planned] = &repair.partitions[..] else { panic!("{:?}", repair.partitions) };

@@ -62,7 +62,7 @@ fn files_are_looked_at_as_the_next_start_will_find_them() {
     let info = crate::inspect::info::describe(&fs, Path::new("/a")).unwrap();
     assert_eq!(info.partitions[0].log_end_offset, Some(12));
     assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_nothing());
-    assert_eq!(len(&machine), whole + 30, "nothing was written");
+    assert_eq!(len(&machine), whole + 30, "the tools must not write");
 
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.failed.len()), (1, 0));
@@ -108,11 +108,14 @@ fn what_the_journal_knows_to_be_durable_is_missed() {
         (&*damage.file, damage.remedy),
         (Path::new("/a/barnabas-journal"), Remedy::RepairLog)
     );
-    assert!(damage.what.contains("it says 12 for orders-0, which ends at offset 8"), "{damage}");
+    assert!(
+        damage.what.contains("it has offset 12 for orders-0, which ends at offset 8"),
+        "{damage}"
+    );
     set_len(&machine, whole - batch_bytes - 9);
     let damage = the_damage(&machine);
     assert_eq!((&*damage.file, damage.remedy), (Path::new(SEGMENT), Remedy::RepairLog));
-    assert_eq!(machine.start().1.failed.len(), 1, "the start thinks so too");
+    assert_eq!(machine.start().1.failed.len(), 1, "startup must reject the log too");
 
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let repair = Repair::plan(&fs, Path::new("/a")).unwrap();
@@ -134,7 +137,7 @@ fn a_damaged_journal_is_named_and_the_files_are_looked_at_without_it() {
     assert_eq!((damage.position, damage.remedy), (Some(0), Remedy::RestoreJournal));
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let said = Repair::plan(&fs, Path::new("/a")).unwrap_err().to_string();
-    assert!(said.contains("barnabas-journal is damaged at position 0"), "{said}");
+    assert!(said.contains("barnabas-journal is corrupt at position 0"), "{said}");
 }
 
 #[test]

@@ -91,14 +91,14 @@ mod tests {
         assert_eq!(bytes, wanted);
         assert_eq!(AbortedTxn::decode(&bytes), ENTRY);
         bytes[1] = 1;
-        assert!(!AbortedTxn::decode(&bytes).is_plausible(0, None), "another version");
+        assert!(!AbortedTxn::decode(&bytes).is_plausible(0, None), "unknown version");
     }
 
     #[test]
     fn what_no_log_can_hold_is_seen() {
         assert!(ENTRY.is_plausible(40, Some(39)));
         assert!(!ENTRY.is_plausible(41, None), "the marker lies before the segment");
-        assert!(!ENTRY.is_plausible(0, Some(40)), "markers rise");
+        assert!(!ENTRY.is_plausible(0, Some(40)), "marker offsets must ascend");
         assert!(AbortedTxn { last_stable_offset: 41, ..ENTRY }.is_plausible(0, None));
         for wrong in [
             AbortedTxn { first_offset: 40, ..ENTRY },

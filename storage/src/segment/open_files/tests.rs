@@ -216,7 +216,7 @@ fn room_is_made_ahead_of_need() {
     assert_eq!((dir.files.count(), dir.lost()), (12, 0));
     assert_eq!(*told.lock(), [("/logs".into(), 2)]);
     // There is enough now.
-    dir.files.make_room_ahead(&|_, _| unreachable!("nothing is to be synced"));
+    dir.files.make_room_ahead(&|_, _| unreachable!("nothing needs an fsync"));
 }
 
 #[test]

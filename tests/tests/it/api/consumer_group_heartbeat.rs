@@ -26,7 +26,7 @@ pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &
         let is_settled = members.iter().zip(counts).all(|(member, count)| member.count() == *count);
         (is_settled && epochs.iter().all(|epoch| *epoch == epochs[0])).then_some(())
     });
-    assert!(settled.is_some(), "the members do not come to their parts");
+    assert!(settled.is_some(), "the members never reached their expected assignments");
 }
 
 /// Makes a topic and waits until coordinators know it: Kafka's learn of it a moment after clients, and a group that has

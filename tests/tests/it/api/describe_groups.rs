@@ -15,7 +15,7 @@ fn describe(group: &str) -> Request {
 pub(super) fn until_known(session: &mut Session, group: &str) {
     let is_known =
         || (session.client.call(6, &describe(group)).groups[0].error_code == 0).then_some(());
-    assert!(eventually(is_known).is_some(), "{group} is never there");
+    assert!(eventually(is_known).is_some(), "group {group} never became visible");
 }
 
 #[test]

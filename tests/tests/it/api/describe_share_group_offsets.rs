@@ -45,7 +45,7 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         };
         absent.groups[0].topics = Some(vec![topic]);
         let told = session.client.call(1, &absent).groups[0].topics[0].partitions.remove(0);
-        session.note("a topic that is not there", &(told.error_code, told.start_offset));
+        session.note("unknown topic", &(told.error_code, told.start_offset));
         // The group still has a member.
         let _ = session.ask(0, &change(1));
         let _ = session.ask(0, &alter::Request { topics: Vec::new(), ..change(1) });
@@ -68,7 +68,7 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         ] {
             note(&mut said, &session.bootstrap, words);
         }
-        assert!(said.contains("It begins at the end of a topic"), "{said}");
+        assert!(said.contains("The group starts at the end of each topic"), "{said}");
         session.line(&said);
         let _ = session.ask(0, &end());
         let _ = session.ask(1, &show(group));

@@ -179,7 +179,7 @@ fn a_session_goes_on_when_its_topic_is_deleted_and_made_anew() {
         session.settle();
         let _ = fetch(session, "the topic is gone", 17, &next(1));
         let _ = session.topic("fetch-anew", 1);
-        let _ = fetch(session, "it is there again, with one partition", 17, &next(2));
+        let _ = fetch(session, "the topic is recreated with one partition", 17, &next(2));
     });
 }
 
@@ -208,7 +208,7 @@ fn a_waiting_fetch_is_woken() {
         let mut waiter = session.connect();
         waiter.send(12, &waiting);
         session.produce("fetch-waits", 0, &["a"]);
-        let answer = waiter.receive::<Request>(12).expect("an answer");
+        let answer = waiter.receive::<Request>(12).expect("a response");
         session.note("Fetch version 12 woken", &comparable(answer));
     });
 }

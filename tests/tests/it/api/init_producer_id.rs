@@ -11,7 +11,7 @@ fn first(session: &mut Session, version: i16, request: &Request) -> Response {
     let answer = eventually(|| {
         Some(session.client.call(version, request)).filter(|answer| answer.error_code != busy)
     });
-    answer.expect("a producer id in the end")
+    answer.expect("a producer ID")
 }
 
 #[test]

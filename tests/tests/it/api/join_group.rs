@@ -75,7 +75,7 @@ fn refusals() {
             let mut other = request("join-wrong", "", protocols);
             other.protocol_type = protocol_type.into();
             let answer = session.client.call(3, &other);
-            session.note("JoinGroup version 3 that does not fit", &answer);
+            session.note("JoinGroup version 3 with an inconsistent protocol", &answer);
         }
     });
 }

@@ -39,7 +39,7 @@ fn answer<R: Request>(
     alter: impl FnOnce(&mut Vec<u8>),
 ) -> R::Response {
     session.client.send_altered(version, request, alter);
-    session.client.receive::<R>(version).expect("an answer")
+    session.client.receive::<R>(version).expect("a response")
 }
 
 /// Puts [`BYTES`] in the place of [`UNREADABLE`].
@@ -95,7 +95,7 @@ fn sizes_and_nulls() {
             frame.truncate(frame.len() - 4);
             frame.extend((-7_i32).to_be_bytes());
         });
-        session.note("all topics are none", &listed.topics.is_empty());
+        session.note("the topic list is empty", &listed.topics.is_empty());
         // The client names itself by a length of -2.
         let none = metadata::Request { topics: Some(Vec::new()), ..Default::default() };
         ask(session, 1, &none, |frame| {

@@ -106,6 +106,6 @@ fn a_missing_topic_is_made_on_demand() {
             };
             Some(session.client.call(9, &request)).filter(led)
         });
-        session.note("Metadata version 9 after that", &made.expect("the topic is made").topics);
+        session.note("Metadata version 9 after that", &made.expect("the topic is created").topics);
     });
 }

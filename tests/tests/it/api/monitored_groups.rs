@@ -71,7 +71,7 @@ fn each_kind_of_group_is_counted() {
         assert!(value(&said, &sample) >= Some(1.0), "{sample}\n{said}");
     }
     let older = "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    assert_eq!(value(&said, older), Some(1.0), "as in Kafka only classic groups");
+    assert_eq!(value(&said, older), Some(1.0), "as in Kafka, it counts only classic groups");
     broker.stop();
 }
 

@@ -22,7 +22,7 @@ fn a_node_that_looks_for_its_cluster_greets_super_users_only() {
             .with("authorizer.class.name", AUTHORIZER)
             .with("super.users", super_user);
         let waiting = node.launch();
-        let answer = wait_until("an answer", || ask(&controllers[0], 0, &Request::default()));
+        let answer = wait_until("a response", || ask(&controllers[0], 0, &Request::default()));
         waiting.kill();
         (answer.error_code, answer.greeting.node_id)
     };

@@ -43,7 +43,7 @@ pub(super) fn get(
         let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
         partitions.find(|partition| !partition.acquired_records.is_empty())
     });
-    (epoch, got.expect("there are records"))
+    (epoch, got.expect("acquired records"))
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(super) fn join(session: &mut Session, group: &str, member: &str, topic: &str
         let topics = answer.assignment.map(|one| one.topic_partitions).unwrap_or_default();
         (!topics.is_empty()).then_some(answer.member_epoch)
     });
-    assigned.expect("the member has partitions in the end")
+    assigned.expect("an assignment")
 }
 
 fn request(group: &str, member: &str, member_epoch: i32, topics: Option<&[&str]>) -> Request {

@@ -96,7 +96,7 @@ fn followers_get_what_the_leader_assigned() {
             &first,
             &join_request("sync-two", &first.member_id, &["range"]),
         );
-        let followed = follower.receive::<join_group::Request>(3).expect("an answer");
+        let followed = follower.receive::<join_group::Request>(3).expect("a response");
         session.mask(followed.member_id.clone(), "FOLLOWER");
         assert_eq!(leader.members.len(), 2);
         session.note("JoinGroup version 3 of the follower", &followed);
@@ -107,7 +107,7 @@ fn followers_get_what_the_leader_assigned() {
             assignment: Bytes::from_static(b"yours"),
         });
         let _ = session.ask(3, &both);
-        let assigned = follower.receive::<Request>(3).expect("an answer");
+        let assigned = follower.receive::<Request>(3).expect("a response");
         session.note("SyncGroup version 3 of the follower", &assigned);
     });
 }

@@ -61,13 +61,13 @@ fn who_may_commit_in_each_state_of_the_group() {
             };
             let right = (member.generation_id, &*member.member_id);
             let committers = [
-                ("nobody", by(-1, "", None)),
+                ("no member", by(-1, "", None)),
                 ("the member", by(right.0, right.1, None)),
                 ("the member of an old generation", by(right.0 - 1, right.1, None)),
                 ("the member of the next generation", by(right.0 + 1, right.1, None)),
                 ("the member without a generation", by(-1, right.1, None)),
-                ("a stranger", by(right.0, "stranger", None)),
-                ("a stranger without a generation", by(-1, "stranger", None)),
+                ("an unknown member", by(right.0, "stranger", None)),
+                ("an unknown member without a generation", by(-1, "stranger", None)),
                 ("another instance", by(right.0, right.1, Some("i"))),
             ];
             for (who, mut request) in committers {
@@ -108,11 +108,12 @@ fn who_may_commit_by_a_member_epoch() {
             ("the member long ago", "one", 1),
             ("the member in the next epoch", "one", one.epoch + 1),
             ("the member without an epoch", "one", -1),
-            ("the other one in an epoch before it came", "two", alone),
-            ("a stranger", "stranger", one.epoch),
-            ("nobody", "", -1),
+            ("the other member in an epoch before it joined", "two", alone),
+            ("an unknown member", "stranger", one.epoch),
+            ("no member", "", -1),
         ] {
-            for (what, partition) in [("what it has kept", kept), ("what it gave up", 1 - kept)] {
+            for (what, partition) in [("retained partition", kept), ("revoked partition", 1 - kept)]
+            {
                 let what = format!("{who}, {what}");
                 for version in 3..=NEWEST {
                     let mut request = Request {

@@ -94,7 +94,7 @@ fn no_client_is_told_what_is_not_true() {
     }
     let (records, contradictions) = clients.finish();
     println!("{records} records");
-    assert!(contradictions.is_empty(), "{} of them: {:#?}", contradictions.len(), {
+    assert!(contradictions.is_empty(), "{} contradictions: {:#?}", contradictions.len(), {
         contradictions.iter().take(10).collect::<Vec<_>>()
     });
     cluster.stop_together(&NODES);

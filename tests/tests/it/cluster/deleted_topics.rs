@@ -60,7 +60,7 @@ fn stale_metadata_deletes_no_log() {
     // The second start finds its own registration in the stale metadata.
     for _ in 0..2 {
         let mut broker = node.start();
-        let _ = broker.process().wait_for_line("it is kept and not served");
+        let _ = broker.process().wait_for_line("it is kept but not served");
         broker.stop();
         assert_eq!(folders(&node.data(), "t-"), ["t-newer-0"]);
     }

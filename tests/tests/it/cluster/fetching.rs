@@ -54,7 +54,7 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
     let bootstrap = cluster.bootstrap();
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 1, &[]);
     let leader = cluster.leader(TOPIC, 0, -1);
-    let near = NODES.into_iter().find(|id| *id != leader).expect("two follow");
+    let near = NODES.into_iter().find(|id| *id != leader).expect("a follower");
     let produce = |line| drop(kcat(&bootstrap, &format!("-P -t {TOPIC} -X acks=all"), line));
     produce("one\n");
 
@@ -74,7 +74,8 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
     let mut at_follower = Client::connect(&cluster.bootstrap_of(near));
     at_follower.send(VERSION, &fetch(&rack(near), (0, -1), Some(1)));
     produce("two\n");
-    let answer = only_partition(at_follower.receive::<fetch::Request>(VERSION).expect("an answer"));
+    let answer =
+        only_partition(at_follower.receive::<fetch::Request>(VERSION).expect("a response"));
     assert_eq!((answer.error_code, answer.high_watermark), (0, 2));
 
     let mut consumer = Command::new("timeout");

@@ -25,7 +25,7 @@ fn writes_go_on_beside_a_full_disk() {
     let filler = disk.fill();
     load.produce_until(|_| others_lead(&cluster));
     load.produce_until_acked(MORE);
-    std::fs::remove_file(filler).expect("it is there");
+    std::fs::remove_file(filler).expect("the filler file exists");
     cluster.wait_until_whole();
     load.produce_until_acked(MORE);
     load.finish();

@@ -115,7 +115,7 @@ fn outlive_the_coordinator(setting: (&str, &str)) {
     }
     lack_replicas_for_a_while(&cluster, &members);
     let now = members.each_ref().map(|member| member.assignments.load(Ordering::Relaxed));
-    assert_eq!(now, given, "nobody had to join again");
+    assert_eq!(now, given, "the members must not have rejoined");
     cluster.start_all();
     drop(members);
     cluster.stop_together(&NODES);
@@ -127,14 +127,14 @@ fn lack_replicas_for_a_while(cluster: &Cluster, members: &[Member; 2]) {
     let mut client = Client::connect(&cluster.bootstrap_of(coordinator));
     set_min_insync_replicas(&mut client, "3");
     let refused = ErrorCode::CoordinatorNotAvailable.code();
-    wait_until("a refusal", || (commit_as_stranger(&mut client) == refused).then_some(()));
+    wait_until("a rejected commit", || (commit_as_stranger(&mut client) == refused).then_some(()));
     for member in members {
         let _ = member.turn();
         assert_eq!(member.committed(), Some(vec![Offset::Offset(8); 2]));
     }
     set_min_insync_replicas(&mut client, "2");
     for member in members {
-        wait_until("a commit by enough replicas", || {
+        wait_until("a commit with enough in-sync replicas", || {
             let _ = member.turn();
             member.commit(9).then_some(())
         });

@@ -62,7 +62,7 @@ fn a_node_that_stops_names_who_leads_now() {
             let stopped = cluster.leader(TOPIC, 0, -1);
             Some((stopped, refused_by(stopped, &mut cluster)?))
         })
-        .expect("a producer that never pauses is told");
+        .expect("a continuous producer receives an error response");
     let partition = &refused.responses[0].partition_responses[0];
     assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
     let leader = cluster.leader(TOPIC, 0, stopped);

@@ -51,7 +51,7 @@ fn the_end_of_a_log_is_told_truly_while_its_leaders_die() {
         leader = cluster.leader(TOPIC, 0, leader);
         let written = acknowledged.0.load(Ordering::SeqCst);
         cluster.kill(leader);
-        wait_until("both ends from another leader, and records in it", || {
+        wait_until("end offsets and new records from the new leader", || {
             let ends = cluster.running().map(|id| ends(&cluster.bootstrap_of(id), &acknowledged));
             // Each is asked.
             let told: Vec<bool> = ends.collect();
@@ -79,8 +79,8 @@ fn begin_transaction(bootstrap: &str) -> BaseProducer {
     producer.init_transactions(PATIENCE).expect("a producer id");
     producer.begin_transaction().expect("a transaction");
     let record = BaseRecord::<str, str>::to(TOPIC).partition(0).payload("undecided");
-    producer.send(record).expect("room in the queue");
-    producer.flush(PATIENCE).expect("it is written");
+    producer.send(record).expect("space in the queue");
+    producer.flush(PATIENCE).expect("the record is written");
     producer
 }
 
@@ -99,8 +99,8 @@ fn write(
     thread::spawn(move || {
         while !stops.load(Ordering::SeqCst) {
             let record = BaseRecord::<str, str>::to(TOPIC).partition(0).payload("plain");
-            producer.send(record).expect("room in the queue");
-            producer.flush(PATIENCE).expect("it is written");
+            producer.send(record).expect("space in the queue");
+            producer.flush(PATIENCE).expect("the record is written");
         }
     })
 }

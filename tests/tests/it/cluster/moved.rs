@@ -26,13 +26,13 @@ fn a_broker_that_returns_lets_go_of_what_others_have() {
     let topic = ReassignableTopic { name: TOPIC.into(), partitions: vec![partition] };
     let request =
         Request { topics: vec![topic], allow_replication_factor_change: true, timeout_ms: 30_000 };
-    wait_until("the replica is moved", || {
+    wait_until("the replica is reassigned", || {
         let said = client.call(1, &request);
         (said.error_code == ErrorCode::None.code()).then_some(())
     });
     assert!(cluster.has_log(3, TOPIC, 0));
     cluster.start_all();
-    wait_until("node 3 lets go of it", || (!cluster.has_log(3, TOPIC, 0)).then_some(()));
+    wait_until("node 3 deletes the log", || (!cluster.has_log(3, TOPIC, 0)).then_some(()));
     assert!(cluster.has_log(1, TOPIC, 0) && cluster.has_log(2, TOPIC, 0));
 
     // A client that has not heard of the move is to look for the leader, not to take the topic for gone.

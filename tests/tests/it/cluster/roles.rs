@@ -104,7 +104,7 @@ fn a_broker_that_waits_for_its_id_lets_nobody_hang(apart: &Apart) {
     let mut twin = node.launch();
     let _ = twin.process().wait_for_line("Another node lives with node.id=11");
     let is_alive = || ask(&node.bootstrap(), 0, &api_versions::Request::default()).map(drop);
-    wait_until("the waiting broker says that it lives", is_alive);
+    wait_until("the waiting broker responds to ApiVersions", is_alive);
     twin.kill();
 }
 
@@ -128,7 +128,7 @@ fn brokers_serve_while_all_controllers_are_gone() {
     read_and_commit(&consumer);
 
     for (_, running) in &mut apart.controllers {
-        running.take().expect("it runs").kill();
+        running.take().expect("a running controller").kill();
     }
     for (_, broker) in &mut apart.brokers {
         let _ = broker.process().wait_for_line("The active controller does not respond");
@@ -150,7 +150,7 @@ fn brokers_serve_while_all_controllers_are_gone() {
     wait_until("the brokers follow the controllers again", || {
         (observers(&bootstrap)? == [11, 12]).then_some(())
     });
-    let (_node, killed) = apart.brokers.pop().expect("there are two");
+    let (_node, killed) = apart.brokers.pop().expect("two brokers");
     killed.kill();
     // The other one leads everything now.
     load.produce_until_acked(1000);
@@ -168,7 +168,7 @@ fn without_controllers_a_leader_is_suspended_until_its_follower_returns() {
     let mut load = Numbered::new(&leader, TOPIC, 1);
     load.produce_until_acked(100);
 
-    apart.controllers[0].1.take().expect("it runs").kill();
+    apart.controllers[0].1.take().expect("a running controller").kill();
     apart.brokers[1].1.process().signal(Signal::STOP);
     let _ = apart.brokers[0].1.process().wait_for_line("This broker is isolated");
     apart.brokers[1].1.process().signal(Signal::CONT);
@@ -180,7 +180,7 @@ fn without_controllers_a_leader_is_suspended_until_its_follower_returns() {
 
 fn read_and_commit(consumer: &BaseConsumer) {
     wait_until("a record", || consumer.poll(Duration::from_millis(50)).and_then(Result::ok));
-    let position = consumer.position().expect("it has read");
+    let position = consumer.position().expect("a position");
     consumer.commit(&position, CommitMode::Sync).expect("the coordinator is a broker");
     let committed = consumer.committed(PATIENCE).expect("the coordinator is a broker");
     assert!(committed.elements().iter().any(|one| matches!(one.offset(), Offset::Offset(_))));

@@ -100,8 +100,8 @@ fn without_controlled_shutdown_the_controller_finds_the_broker_gone() {
     let successor = cluster.leader("led", 0, 1);
     let log = wait_until("the new leader logs why it leads", || {
         let log = cluster.broker(successor).process().output();
-        let reasons = ["broker 1 shuts down", "broker 1 does not answer the controller"];
+        let reasons = ["broker 1 is shutting down", "broker 1 was fenced"];
         reasons.iter().any(|reason| log.contains(reason)).then_some(log)
     });
-    assert!(!log.contains("broker 1 shuts down"), "{log}");
+    assert!(!log.contains("broker 1 is shutting down"), "{log}");
 }

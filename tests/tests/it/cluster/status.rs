@@ -26,8 +26,8 @@ fn a_missing_node_is_seen_and_keeps_the_others_from_being_stopped() {
     create_topic_on(&mut client, "alone", &[3]);
     cluster.kill(3);
     cluster.wait_until_missed(3);
-    let page = cluster.broker(1).process().wait_for_line("In a browser: ");
-    let (_, page) = page.split_once("In a browser: http://").unwrap();
+    let page = cluster.broker(1).process().wait_for_line("Web console: ");
+    let (_, page) = page.split_once("Web console: http://").unwrap();
     let overview = answer(page, "GET /api/overview", "Host: localhost");
     assert!(overview.contains(r#""id":3,"#) && overview.contains(r#""fenced":true"#), "{overview}");
     let records = answer(page, "GET /api/topics/alone/records?from=start", "Host: localhost");
@@ -56,7 +56,7 @@ fn a_missing_node_is_seen_and_keeps_the_others_from_being_stopped() {
 
     let words = ["config", "get", "--broker", "3", "-b", &cluster.bootstrap_of(1)];
     let away = output_of(Command::new(barnabas_binary()).args(words), "").failed();
-    assert!(away.contains("broker 3 has stopped") && away.contains("start it"), "{away}");
+    assert!(away.contains("broker 3 is offline") && away.contains("start it"), "{away}");
 
     cluster.kill(2);
     wait_until("node 1 knows no active controller", || {

@@ -37,7 +37,7 @@ fn strangers_are_kept_out() {
 fn a_second_node_of_the_same_id(cluster: &Cluster) {
     let node = pretender(cluster, 3);
     let mut twin = node.launch();
-    let _ = twin.process().wait_for_line("and lives");
+    let _ = twin.process().wait_for_line("is already an active member of the quorum");
     cluster.wait_until_whole();
     twin.kill();
 }
@@ -63,10 +63,10 @@ fn noise(cluster: &Cluster) {
                 let mut bytes = length.to_be_bytes().to_vec();
                 bytes.extend((0..64).map(|_| numbers.below(256).to_le_bytes()[0]));
                 let mut stream = TcpStream::connect(&address).expect("the node listens");
-                stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+                stream.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
                 stream.write_all(&bytes).expect("the node reads");
                 // A reset says the same as an end.
-                assert_eq!(stream.read(&mut [0]).unwrap_or(0), 0, "{address} answers noise");
+                assert_eq!(stream.read(&mut [0]).unwrap_or(0), 0, "{address} responded to garbage");
             }
         }
     }

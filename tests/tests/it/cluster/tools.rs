@@ -58,12 +58,14 @@ impl Operator {
 
     /// Each node hears of them in its own time.
     fn wait_for_limits(&self, limits: (usize, usize)) {
-        wait_until(&format!("{limits:?} limits"), || (self.limits() == limits).then_some(()));
+        wait_until(&format!("{limits:?} throttle configs"), || {
+            (self.limits() == limits).then_some(())
+        });
     }
 
     /// The replicas of the topic's partitions.
     fn replicas(&self) -> Vec<Vec<i32>> {
-        let said = self.cluster.metadata(1, Some(TOPIC)).expect("it answers");
+        let said = self.cluster.metadata(1, Some(TOPIC)).expect("a Metadata response");
         let mut partitions = said.topics[0].partitions.clone();
         partitions.sort_by_key(|one| one.partition_index);
         partitions.into_iter().map(|one| one.replica_nodes).collect()
@@ -121,7 +123,7 @@ fn a_node_is_lost_and_returns(operator: &mut Operator) {
     assert!(elected.contains("Successfully completed leader election (PREFERRED)"), "{elected}");
     let mut leaders = [0, 1, 2].map(|partition| operator.cluster.leader(TOPIC, partition, -1));
     leaders.sort_unstable();
-    assert_eq!(leaders, NODES, "each leads again what it led at first");
+    assert_eq!(leaders, NODES, "each node leads its original partition again");
 }
 
 fn the_replicas_are_compared(operator: &Operator) {
@@ -176,9 +178,9 @@ fn partitions_move(operator: &mut Operator) {
     assert!(said.contains("1,3       3       2\n"), "{said}");
     // Nobody waits for ever for who may not come back.
     let said = operator.ask_barnabas("cluster reassign --wait --timeout 3000").failed();
-    assert!(said.contains("broker 3 is away"), "{said}");
+    assert!(said.contains("broker 3 is offline"), "{said}");
     let said = operator.ask_barnabas("cluster drain 2 --yes").failed();
-    assert!(said.contains("broker 3 does not run"), "{said}");
+    assert!(said.contains("broker 3 is also offline"), "{said}");
     // It would set the throttles of the dead one, and wait for it.
     let said = operator.reassign(&format!("--cancel --preserve-throttles {file}"), &wanted);
     assert!(said.contains("Successfully cancelled partition reassignment"), "{said}");
@@ -203,13 +205,13 @@ fn the_quorum_is_described(operator: &Operator) {
 
 fn the_same_without_java(operator: &Operator) {
     let quorum = wait_until("no voter is behind", || {
-        Some(operator.barnabas("quorum")).filter(|said| said.matches("follows").count() == 2)
+        Some(operator.barnabas("quorum")).filter(|said| said.matches("follower").count() == 2)
     });
     let leader = operator.cluster.active_controller(-1);
-    assert!(quorum.contains(&format!("Led by node {leader} ")), "{quorum}");
+    assert!(quorum.contains(&format!("Leader: node {leader},")), "{quorum}");
 
     let _ = operator.barnabas(&format!("reassign {TOPIC} --replicas 2 --yes --wait"));
-    wait_until("node 1 knows of two replicas each", || {
+    wait_until("node 1 reports two replicas per partition", || {
         operator.replicas().iter().all(|one| one.len() == 2).then_some(())
     });
     let said = operator.barnabas("drain 3 --yes --throttle 50M");

@@ -30,7 +30,7 @@ fn wait_for_members(cluster: &Cluster, through: i32, voters: &[i32], observers: 
 fn remove(cluster: &Cluster, id: i32) -> String {
     let said = cluster.quorum(others(id)[0]).expect("the quorum is described");
     let voter = said.current_voters.iter().find(|voter| voter.replica_id == id);
-    let directory = voter.expect("it votes").replica_directory_id;
+    let directory = voter.expect("the node is a voter").replica_directory_id;
     let asked = cluster.controller_of(others(id)[0]);
     let arguments = format!(
         "--bootstrap-controller {asked} remove-controller --controller-id {id} \
@@ -88,7 +88,7 @@ fn controllers_come_and_go_by_kafkas_tool() {
     assert_eq!(
         members(&cluster, 1),
         Some((vec![1, 2, 3, 4], vec![])),
-        "it votes when that is said"
+        "the node must be a voter when the tool returns"
     );
 
     // It leads, and hands over first.

@@ -41,7 +41,7 @@ fn who_may_do_what_is_said_shown_and_taken_back() {
         }
         // Kafka's broker hears of a removal after who asked for it.
         let until_gone = |words: &str, text: &str| {
-            wait_until(&format!("no {text} in what {words} says"), || {
+            wait_until(&format!("no {text} in the output of {words}"), || {
                 (!ask(bootstrap, words).ok().to_lowercase().contains(text)).then_some(())
             });
         };

@@ -64,7 +64,7 @@ fn one_broker_has_nowhere_to_move_anything() {
             note(&mut said, bootstrap, words);
         }
         let quorum = ask(bootstrap, "cluster quorum").ok();
-        assert!(quorum.contains("Led by node 1") && quorum.contains("active"), "{quorum}");
+        assert!(quorum.contains("Leader: node 1") && quorum.contains("active"), "{quorum}");
         said
     });
 }

@@ -56,7 +56,7 @@ fn a_file_is_judged_and_a_key_explained_without_a_cluster() {
     let said = check("num.partitions=many\nlog.retention.bytes=x\nlog.dirs=/tmp/x\n").failed();
     assert!(said.contains("server.properties:1: num.partitions=many"), "{said}");
     assert!(said.contains("server.properties:2: log.retention.bytes=x"), "{said}");
-    assert_eq!(check("num.partitions=3\nlog.dirs=/tmp/x\n").ok(), "Nothing is wrong with it.\n");
+    assert_eq!(check("num.partitions=3\nlog.dirs=/tmp/x\n").ok(), "No problems found.\n");
     let said = alone(&["config", "explain", "retention.ms"]).ok();
     assert!(said.contains("log.retention.hours"), "{said}");
     assert!(alone(&["config", "explain", "retention.mss"]).failed().contains("did you mean"));

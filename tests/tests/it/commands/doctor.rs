@@ -11,7 +11,7 @@ fn a_healthy_node_is_healthy() {
     let node = Node::new();
     let broker = node.start();
     let answer = ask(&node.bootstrap(), "doctor");
-    assert_eq!((&*answer.stdout, answer.success), ("Nothing is wrong.\n", true), "{answer:?}");
+    assert_eq!((&*answer.stdout, answer.success), ("No problems found.\n", true), "{answer:?}");
     broker.stop();
 }
 
@@ -40,6 +40,6 @@ fn a_share_group_that_loses_its_dead_letters_is_found() {
     begin_at_start(&mut client, "jobs");
     let _member = ShareMember::join(&mut client, Client::connect(&bootstrap), "jobs", 0);
     let said = ask(&bootstrap, "doctor").failed();
-    assert!(said.contains("no dead letters of group jobs come to dlq.none"), "{said}");
+    assert!(said.contains("topic dlq.none cannot receive the DLQ records of group jobs"), "{said}");
     broker.stop();
 }

@@ -28,7 +28,7 @@ const LETTERS: &str = r#"{"timestamp":1000,"key":"K","value":"to Klamm","headers
 fn letters(bootstrap: &str) -> String {
     // A topic is made for a record, and not for a mistake.
     let mistaken = run(bootstrap, &["produce", "letters", "-K", ":"], "no key\n").failed();
-    assert!(mistaken.contains("there is no : after a key"), "{mistaken}");
+    assert!(mistaken.contains("missing key separator :"), "{mistaken}");
     assert!(run(bootstrap, &["consume", "letters"], "").failed().contains("there is no topic"));
     let all = ["produce", "letters", "--from-json", "-p", "0"];
     let Answer { stdout, stderr, success } = run(bootstrap, &all, LETTERS);
@@ -108,7 +108,7 @@ fn what_was_not_written_is_no_success() {
     let _ = run(&bootstrap, &["topic", "list"], "").ok();
     broker.stop();
     let gone = failed(&["produce", "missing", "--timeout", "300"], "x\n");
-    assert!(gone.contains("no broker answers"), "{gone}");
+    assert!(gone.contains("no broker is reachable"), "{gone}");
 }
 
 /// Nobody says that a record was not taken, but that the connection has ended.
@@ -122,7 +122,7 @@ fn who_waits_for_nobody_hears_at_least_of_a_lost_connection() {
         };
         assert_eq!(produce("one\ntwo").ok(), "");
         let refused = produce(&"x".repeat(1000)).failed();
-        assert!(refused.contains("refuses a record"), "{refused}");
+        assert!(refused.contains("rejects a record"), "{refused}");
         run(bootstrap, &["consume", "small"], "").ok()
     });
 }
@@ -166,11 +166,11 @@ fn who_follows_a_topic_outlasts_its_broker() {
     let mut reader = Process::start("consume", &mut command);
     let _ = reader.wait_for_line("one");
     broker.stop();
-    let _ = reader.wait_for_line("waiting until it goes on");
+    let _ = reader.wait_for_line("retrying until the cluster recovers");
     let broker = node.start();
     let _ = run(&bootstrap, &["produce", "t"], "two\n").ok();
     let _ = reader.wait_for_line("two");
-    assert_eq!(reader.output().matches("waiting").count(), 1, "{}", reader.output());
+    assert_eq!(reader.output().matches("retrying").count(), 1, "{}", reader.output());
     let _ = reader.terminate();
     broker.stop();
 }
@@ -274,7 +274,7 @@ fn values_with_a_schema_are_read_and_written() {
     let shown = run(&bootstrap, &["consume", "t", "-o", "json", "--registry", &registry], "").ok();
     assert!(shown.contains(r#""value":42,"headers":[],"key_schema":null,"value_schema":7}"#));
     let copy = ["produce", "copies", "--from-json"];
-    assert!(run(&bootstrap, &copy, &shown).failed().contains("--registry URL writes it so again"));
+    assert!(run(&bootstrap, &copy, &shown).failed().contains("pass --registry URL to encode it"));
     let _ = run(&bootstrap, &[&copy[..], &["--registry", &registry]].concat(), &shown).ok();
     let bytes = |topic| run(&bootstrap, &["consume", topic, "-o", "json"], "").ok();
     assert_eq!(bytes("copies").replace("\"copies\"", "\"t\""), bytes("t"));

@@ -66,7 +66,7 @@ impl Rounds {
                     Some(value) => self.producer.send(record.payload(value)),
                     None => self.producer.send::<_, String>(record),
                 };
-                sent.expect("room in the producer's queue");
+                sent.expect("space in the producer's queue");
                 self.newest.insert((partition, key), value);
             }
         }
@@ -123,7 +123,8 @@ fn assert_newest(bootstrap: &str, rounds: &Rounds) {
 
 /// Threads of the broker that clean.
 fn cleaner_threads(broker: &mut Barnabas) -> usize {
-    let tasks = fs::read_dir(format!("/proc/{}/task", broker.process().pid())).expect("it runs");
+    let tasks = fs::read_dir(format!("/proc/{}/task", broker.process().pid()))
+        .expect("the broker is running");
     let names = tasks.flatten().map(|task| fs::read_to_string(task.path().join("comm")));
     // Linux keeps 15 bytes of a name.
     names.filter(|name| name.as_deref().is_ok_and(|name| name.trim() == "kafka-log-clean")).count()
@@ -182,9 +183,9 @@ fn nothing_is_lost_when_the_broker_is_killed_while_it_cleans() {
         let mut names = names.map(|entry| entry.file_name().to_string_lossy().into_owned());
         names.any(|name| name.ends_with(".cleaned")).then_some(())
     };
-    eventually(is_being_cleaned).expect("a segment in the making");
+    eventually(is_being_cleaned).expect("a .cleaned file");
     broker.kill();
-    assert!(is_being_cleaned().is_some(), "it was killed too late");
+    assert!(is_being_cleaned().is_some(), "the broker was killed after the cleaning had finished");
 
     let broker = node.start();
     assert_newest(&bootstrap, &rounds);

@@ -39,7 +39,7 @@ fn a_full_disk_passes_without_a_restart() {
     // The controller keeps a reserve: what it still takes it keeps, what it refuses is not there.
     let created = creation(&node.bootstrap(), "while-full");
 
-    fs::remove_file(&ballast).expect("the ballast is there");
+    fs::remove_file(&ballast).expect("the ballast file exists");
     load.produce_until_acked(1_000);
     load.finish();
     load.check(&node.bootstrap());
@@ -50,7 +50,7 @@ fn a_full_disk_passes_without_a_restart() {
     let exists = ErrorCode::TopicAlreadyExists.code();
     assert_eq!(creation(&node.bootstrap(), "afterwards"), exists);
     let is_there = creation(&node.bootstrap(), "while-full") == exists;
-    assert_eq!(is_there, created == ErrorCode::None.code(), "answered with {created}");
+    assert_eq!(is_there, created == ErrorCode::None.code(), "CreateTopics returned {created}");
     broker.stop();
 }
 
@@ -114,7 +114,7 @@ fn a_full_disk_is_left_by_deleting() {
     let _ = broker.process().wait_for_line("More lines like this");
     let lines = broker.process().output();
     let errors = lines.lines().filter(|line| line.contains("ERROR")).count();
-    assert!(errors < 20, "{errors} error lines for {refused} refusals:\n{lines}");
+    assert!(errors < 20, "{errors} error lines for {refused} rejected appends:\n{lines}");
     broker.stop();
 }
 
@@ -134,7 +134,7 @@ fn append(client: &mut Client, topic: &str) -> i16 {
 fn append_until_taken(client: &mut Client, topic: &str) {
     let deadline = Instant::now() + PATIENCE;
     while append(client, topic) != ErrorCode::None.code() {
-        assert!(Instant::now() < deadline, "appends are still refused");
+        assert!(Instant::now() < deadline, "appends are still rejected");
     }
 }
 

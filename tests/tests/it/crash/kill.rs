@@ -46,12 +46,12 @@ fn committed_offsets_survive() {
     let committed = || {
         let mut asked = TopicPartitionList::new();
         asked.add_partition("crash", 0);
-        let list = consumer().committed_offsets(asked, PATIENCE).expect("an answer");
+        let list = consumer().committed_offsets(asked, PATIENCE).expect("the committed offsets");
         list.elements()[0].offset()
     };
     assert_eq!(committed(), rdkafka::Offset::Offset(1), "after kill -9");
     broker.stop();
     let broker = node.start();
-    assert_eq!(committed(), rdkafka::Offset::Offset(1), "after a controlled stop");
+    assert_eq!(committed(), rdkafka::Offset::Offset(1), "after a clean shutdown");
     broker.stop();
 }

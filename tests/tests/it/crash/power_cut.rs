@@ -136,7 +136,7 @@ impl Topics {
         let lost: Vec<_> = self.there.difference(&found).collect();
         assert!(lost.is_empty(), "created and lost: {lost:?}");
         let back: Vec<_> = self.gone.intersection(&found).collect();
-        assert!(back.is_empty(), "deleted and back: {back:?}");
+        assert!(back.is_empty(), "deleted topics reappeared: {back:?}");
     }
 }
 

@@ -31,7 +31,7 @@ fn a_job_fails_and_its_broker_is_killed_and_each_number_is_written_once() {
         let written = kcat(&bootstrap, &format!("-C -q -e -t {topic}"), "");
         let mut numbers: Vec<usize> = written.lines().map(|line| line.parse().unwrap()).collect();
         numbers.sort_unstable();
-        assert!(numbers.iter().copied().eq(0..COUNT), "{topic}: {} are there", numbers.len());
+        assert!(numbers.iter().copied().eq(0..COUNT), "{topic}: found {} numbers", numbers.len());
     }
     broker.stop();
 }

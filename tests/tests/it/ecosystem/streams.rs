@@ -19,7 +19,9 @@ fn freeze_for_longer_than_a_transaction(
     wait_until("a transaction that ends while its producer is frozen", || {
         count.feed_until_in_transaction();
         application.signal(Signal::STOP);
-        wait_until("its end", || (!has_transaction(bootstrap, "Ongoing")).then_some(()));
+        wait_until("the transaction ends", || {
+            (!has_transaction(bootstrap, "Ongoing")).then_some(())
+        });
         // Not so if the last thing that it did was to commit.
         let aborted = has_transaction(bootstrap, "CompleteAbort");
         application.signal(Signal::CONT);

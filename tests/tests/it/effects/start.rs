@@ -41,7 +41,7 @@ fn scrubs_begin_and_are_logged_as_configured() {
         .with("barnabas.scrub.interval.ms", "1")
         .with("barnabas.log.level", "info,storage::inspect::scrub=debug");
     let mut broker = node.start();
-    let _ = broker.process().wait_for_line("Scrub of sealed files begins");
+    let _ = broker.process().wait_for_line("Starting scrub of sealed files");
     broker.stop();
 }
 
@@ -95,7 +95,7 @@ fn old_segments_are_looked_for_as_often_as_configured() {
     let _ = create_topic(&mut client, TOPIC, 1, &[("retention.ms", "1")]);
     assert_eq!(produce(&mut client, TOPIC, BatchBuilder::new(), b"value").error_code, 0);
     let gone = eventually(|| (fetched_bytes(&mut client, TOPIC) == 0).then_some(()));
-    assert!(gone.is_some(), "the record is still there");
+    assert!(gone.is_some(), "the record was not deleted");
     broker.stop();
 }
 

@@ -129,7 +129,7 @@ fn answers_meanwhile(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
         });
         scope.spawn(|| {
             for _ in requests {
-                assert!(answer(&mut attacker).is_some(), "an attack within the rules is answered");
+                assert!(answer(&mut attacker).is_some(), "a valid request gets a response");
             }
             is_answered.store(true, Ordering::Release);
         });
@@ -163,13 +163,13 @@ fn long_requests_do_not_hold_up_others() {
         encoded(2, &delete_records::Request { topics, timeout_ms: 30_000 })
     };
     for (attack, requests) in [
-        ("batches that unpack to a gigabyte", vec![bombs]),
-        ("appends that are synced at once", vec![synced; 3_000]),
+        ("batches that decompress to a gigabyte", vec![bombs]),
+        ("appends that each need an fsync", vec![synced; 3_000]),
         ("deletions of records", (1..2_000).map(deleted).collect()),
         ("a flood of small requests", vec![frame(18, 0, &[]); 100_000]),
     ] {
         let answers = answers_meanwhile(&broker, &requests);
-        assert!(answers >= ANSWERS_MIN, "{answers} answers during {attack}");
+        assert!(answers >= ANSWERS_MIN, "{answers} responses during {attack}");
     }
     broker.stop();
 }

@@ -14,8 +14,8 @@ use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
 const ANSWERS: usize = 50;
 
 /// What the log says of a frame that ends because others need its memory, and of one whose time is over.
-const GIVES_WAY: &str = "does not go on, while others wait for memory";
-const OVERDUE: &str = "did not arrive in time";
+const GIVES_WAY: &str = "stalled while other connections wait for memory";
+const OVERDUE: &str = "was not completed in time";
 
 /// A frame of 100 MiB of which only the first bytes come.
 fn beginning(len: usize) -> Vec<u8> {
@@ -28,7 +28,7 @@ fn beginning(len: usize) -> Vec<u8> {
 fn begin(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let open = |_| {
         let mut stream = connect(broker);
-        stream.write_all(bytes).expect("the system's buffers take it");
+        stream.write_all(bytes).expect("the socket buffer has space");
         stream
     };
     (0..connections).map(open).collect()
@@ -43,7 +43,7 @@ fn serves_meanwhile(broker: &Barnabas, attack: &str) {
         for request in &requests {
             other.write_all(request).expect("the broker reads");
             let answer = answer(&mut other);
-            assert!(answer.is_some(), "closed after {number} answers during {attack}");
+            assert!(answer.is_some(), "closed after {number} responses during {attack}");
         }
     }
 }

@@ -52,7 +52,9 @@ fn a_formatted_node_is_taken_over_by_its_first_start() {
     let metadata = kafka.directory().join("data3").display().to_string();
     let node = node_on(&kafka).with("metadata.log.dir", &metadata);
     let said = serves(&kafka, &node);
-    for part in [CLUSTER_ID, "data2: 0 partitions", "1 SCRAM credentials", "Left out"] {
+    for part in
+        [CLUSTER_ID, "data2: 0 partitions", "1 SCRAM credentials", "Omitted unsupported feature"]
+    {
         assert!(said.contains(part), "{part} is not in: {said}");
     }
 }
@@ -69,7 +71,7 @@ fn a_standalone_one_is_imported() {
     let mut broker = other.launch();
     assert!(!broker.process().wait_for_end().success());
     let said = broker.process().output();
-    assert!(said.contains("is of node 1, not of node.id 2"), "{said}");
+    assert!(said.contains("belongs to node 1, expected node.id 2"), "{said}");
     assert!(contents(&kafka) == before, "nothing is changed");
     let copy = kafka.copy();
     let _ = copy.start().stop();

@@ -31,7 +31,7 @@ fn traced(properties: &Path, words: &[&str]) -> ExitStatus {
 fn changes(properties: &Path, trace: &Path) -> BTreeMap<String, usize> {
     let status = traced(properties, &["-o", trace.to_str().expect("a plain name")]);
     assert!(status.success(), "{status}");
-    let trace = std::fs::read_to_string(trace).expect("strace has written it");
+    let trace = std::fs::read_to_string(trace).expect("strace wrote the trace");
     let mut of_threads: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for line in trace.lines() {
         let begins = line.split_once('(').map(|(begins, _)| begins);
@@ -60,7 +60,7 @@ fn is_killed_at(properties: &Path, call: &str, time: usize) -> bool {
 fn remove(folder: &Path) -> bool {
     let is_there = folder.exists();
     if is_there {
-        std::fs::remove_dir_all(folder).expect("nobody uses it");
+        std::fs::remove_dir_all(folder).expect("the folder is removable");
     }
     is_there
 }
@@ -74,7 +74,7 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
     let data = kafka.directory().join("data");
     let (ours, unfinished) = (data.join("__cluster_metadata-1"), data.join("__cluster_metadata-2"));
     let changes = changes(&properties, &kafka.directory().join("trace"));
-    assert!(remove(&ours), "the import was made");
+    assert!(remove(&ours), "the import completed");
 
     let killed = |call: &str, time: usize| {
         let is_killed = is_killed_at(&properties, call, time);
@@ -106,7 +106,7 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
     let started = kafka.start();
     same_lines(&moving("tell", &started.bootstrap()), &filled.told);
     let kafka = started.stop();
-    assert!(unfinished.exists(), "Kafka passes over it");
+    assert!(unfinished.exists(), "Kafka ignores the unfinished folder");
     let said = import(&properties, &[]).ok();
     assert!(said.contains("Imported.") && !unfinished.exists(), "{said}");
     drop(kafka);

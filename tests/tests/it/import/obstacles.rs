@@ -38,7 +38,9 @@ fn replace(file: &Path, from: &str, to: &str) {
 #[test]
 fn an_unclean_stop_is_kafkas_to_recover() {
     refused(
-        |kafka| fs::remove_file(kafka.join("data2/.kafka_cleanshutdown")).expect("it was clean"),
+        |kafka| {
+            fs::remove_file(kafka.join("data2/.kafka_cleanshutdown")).expect("the marker exists")
+        },
         &["data2/.kafka_cleanshutdown is missing", "start Kafka and stop it"],
     );
 }
@@ -55,18 +57,18 @@ fn foreign_and_old_directories_are_named() {
             replace(&file, "node.id=1", "node.id=2");
             replace(&file, "controller.quorum.voters=1@", "controller.quorum.voters=2@");
         },
-        &["is of node 1, not of node.id 2"],
+        &["belongs to node 1, expected node.id 2"],
     );
     refused(
         |kafka| replace(&kafka.join("data2/meta.properties"), "5L6g3nShT", "XXXXXXXXX"),
-        &["data2/meta.properties is of cluster XXXXXXXXX"],
+        &["data2/meta.properties belongs to cluster XXXXXXXXX"],
     );
     refused(
         |kafka| {
             fs::rename(kafka.join("data/__cluster_metadata-0"), kafka.join("away"))
                 .expect("a folder")
         },
-        &["__cluster_metadata-0 is not there", "migrated to KRaft"],
+        &["__cluster_metadata-0 is missing", "migrated to KRaft"],
     );
 }
 
@@ -90,7 +92,7 @@ fn missing_data_is_named() {
                 folder(kafka, "money-1").with_file_name(format!("money-1.{:032x}-future", 7));
             fs::create_dir(copy).expect("the copy is writable");
         },
-        &["-future is on its way to another log directory"],
+        &["-future is being moved to another log directory"],
     );
     refused(
         |kafka| {
@@ -98,7 +100,7 @@ fn missing_data_is_named() {
             let bytes = fs::read(&log).expect("the metadata log");
             fs::write(&log, &bytes[..bytes.len() - 1]).expect("the copy is writable");
         },
-        &["00000000000000000000.log is damaged at position"],
+        &["00000000000000000000.log is corrupt at position"],
     );
 }
 
@@ -141,9 +143,9 @@ fn what_the_metadata_says_against_it_is_listed() {
     refused(
         |kafka| append(kafka, &records),
         &[
-            "broker 2 is registered beside node 1",
+            "broker 2 is registered in addition to node 1",
             "metadata.version 34 is newer than 33",
-            "the migration from ZooKeeper has not ended",
+            "the migration from ZooKeeper is not complete",
             "topic large is tiered",
         ],
     );

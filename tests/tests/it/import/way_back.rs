@@ -16,7 +16,7 @@ use crate::files::{cut, last_in_the_journal};
 /// Offsets that are set by hand have none.
 fn go_on_with_older_epochs(kafka: &str, group: &str) {
     let epochs = group.split('/').filter_map(|part| part.parse::<i32>().ok());
-    assert!(epochs.max() > Some(2), "Kafka's is 2 after its second start: {group}");
+    assert!(epochs.max() > Some(2), "Kafka's epoch is 2 after its second startup: {group}");
     let what = "--group readers --all-topics --reset-offsets --to-current --execute";
     let _ = run("kafka-consumer-groups", &format!("--bootstrap-server {kafka} {what}")).ok();
     let read = moving("go-on", kafka);
@@ -114,7 +114,7 @@ fn after_a_loss_of_power_the_journal_has_to_be_written_back_first() {
     let (segment, position) = last_in_the_journal(dir);
     assert!(segment.starts_with(dir.join("plain-0")), "{segment:?}");
     cut(&segment, position + 7);
-    assert_eq!(durable_values(kafka.copy()), wanted[..3], "Kafka knows no journal");
+    assert_eq!(durable_values(kafka.copy()), wanted[..3], "Kafka does not read the journal");
     node_on(&kafka).start().stop();
-    assert_eq!(durable_values(kafka), wanted, "it was written back");
+    assert_eq!(durable_values(kafka), wanted, "the journal was replayed");
 }

@@ -228,13 +228,13 @@ fn a_cluster_gets_another_authority_while_it_runs() {
     };
 
     put("ca.pem", &(read(secured.authority().pem()) + &read(new.pem())));
-    on_all("both authorities are believed", &|address| lets_in(&bob, address));
+    on_all("both CAs are trusted", &|address| lets_in(&bob, address));
     let before = served(&addresses[0]);
     put("admin.pem", &read(new.issue("admin").pem()));
     put("node.pem", &read(new.issue("node").pem()));
-    on_all("the new authority's certificate is shown", &|address| served(address) != before);
+    on_all("the certificate from the new CA is served", &|address| served(address) != before);
     put("ca.pem", &read(new.pem()));
-    on_all("the old authority is believed no more", &|address| !lets_in(&alice, address));
+    on_all("the old CA is no longer trusted", &|address| !lets_in(&alice, address));
 
     cluster.kill(NODES[2]);
     cluster.launch(NODES[2]);

@@ -45,7 +45,7 @@ fn converse(secured: &Secured, bootstrap: &str) -> String {
     };
     thread::scope(|scope| {
         let talks = CLIENTS.map(|client| scope.spawn(move || hold(client)));
-        talks.map(|talk| talk.join().expect("the client gets in")).concat()
+        talks.map(|talk| talk.join().expect("the client succeeds")).concat()
     })
 }
 

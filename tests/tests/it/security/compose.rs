@@ -73,7 +73,8 @@ fn the_secure_compose_file_makes_a_cluster_that_lets_in_admin_alone() {
     fs::write(directory.join("hosts"), "127.0.0.1 localhost\n".to_owned() + &hosts).unwrap();
 
     let made = file.lines().find_map(|line| line.trim().strip_prefix("command: "));
-    let made = made.expect("certificates are made").replace("/var/lib/barnabas/", "");
+    let made =
+        made.expect("a command that creates the certificates").replace("/var/lib/barnabas/", "");
     let _ = barnabas(directory, &made).ok();
 
     let binary = barnabas_binary().display().to_string();
@@ -109,7 +110,7 @@ fn the_secure_compose_file_makes_a_cluster_that_lets_in_admin_alone() {
         barnabas(directory, ask)
     };
     let said = access(PASSWORD).ok();
-    assert_eq!(said.matches("serves").count(), 3, "{said}");
+    assert_eq!(said.matches("online").count(), 3, "{said}");
     let refused = access("wrong").failed();
-    assert!(refused.contains("does not let this node in as admin"), "{refused}");
+    assert!(refused.contains("authentication as admin failed"), "{refused}");
 }

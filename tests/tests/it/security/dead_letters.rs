@@ -226,7 +226,9 @@ fn a_single_sasl_node_finds_the_transaction_that_blocks_a_group() {
     let line = eventually(|| {
         let _ = admin.call(7, &request);
         let log = broker.process().output();
-        log.lines().find(|line| line.contains("A group waits for its offsets")).map(str::to_owned)
+        log.lines()
+            .find(|line| line.contains("A group's offsets are blocked by an open transaction"))
+            .map(str::to_owned)
     });
     assert!(line.as_ref().is_some_and(|line| line.contains("transactional_id=writer")), "{line:?}");
 }

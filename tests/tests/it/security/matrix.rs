@@ -52,9 +52,9 @@ fn whoever_asks_whatever_is_answered_as_by_kafka() {
         let pairs = ours.answers.iter().zip(&theirs.answers);
         differing.extend(pairs.filter_map(|(a, b)| difference(&ours.who, a, b)));
     }
-    assert!(count > 1000, "only {count} questions were asked");
-    complain("answers differ from Kafka's", &differing);
-    complain("rights are in the table that change no answer", &idle(&rows, &ours));
+    assert!(count > 1000, "only {count} requests were sent");
+    complain("responses differ from Kafka's", &differing);
+    complain("permissions in the API table affect no response", &idle(&rows, &ours));
 }
 
 /// He reaches the listener of the controllers, and could change everything by it.

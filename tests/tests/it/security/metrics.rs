@@ -29,7 +29,7 @@ fn logins_and_decisions_are_counted() {
     for _ in 0..2 {
         assert!(ask_as(Some(&alice.clone().saying("wrong")), &bootstrap, 12, &request).is_none());
     }
-    assert!(ask(&bootstrap, 12, &request).is_none(), "it has to speak TLS");
+    assert!(ask(&bootstrap, 12, &request).is_none(), "the listener requires TLS");
     let said = scrape(&address);
     for (what, mechanism, count) in [
         ("successful_authentication", "PLAIN", 1.0),

@@ -168,7 +168,7 @@ fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
     let broker = node(&secured, &provider).start();
     let bootstrap = broker.bootstrap();
     // The keys are read while the broker starts.
-    wait_until("the keys are there", || {
+    wait_until("the broker has the provider's keys", || {
         gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
     assert!(!gets_in(&bootstrap, &provider.token("alice", -1)));
@@ -177,7 +177,7 @@ fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
 
     // A new key is found when the first token names it.
     provider.make_key("second");
-    wait_until("the new key is there", || {
+    wait_until("the broker has the new key", || {
         gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
 
@@ -226,7 +226,7 @@ fn clients_and_the_page_log_in_with_tokens() {
     let node = node(&secured, &provider);
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
-    wait_until("the keys are there", || {
+    wait_until("the broker has the provider's keys", || {
         gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
     let token = node.scratch().join("token");
@@ -273,8 +273,8 @@ fn clients_and_the_page_log_in_with_tokens() {
     settings[4] = format!("sasl.oauthbearer.token.endpoint.url={}", provider.url);
     assert!(barnabas(&settings).contains("letters"));
 
-    let page = broker.process().wait_for_line("In a browser: ");
-    let (_, page) = page.split_once("In a browser: http://").unwrap();
+    let page = broker.process().wait_for_line("Web console: ");
+    let (_, page) = page.split_once("Web console: http://").unwrap();
     let session = answer(page, "GET /api/session", "Host: localhost");
     assert!(session.contains(r#""by_token":true"#), "{session}");
     let log_in = |token: &str| {

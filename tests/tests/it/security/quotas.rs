@@ -199,7 +199,7 @@ fn measure(mut once: impl FnMut() -> (usize, i32), time: Duration) -> (f64, i32)
 fn write(bootstrap: &str, client_id: &str, bytes: usize, time: Duration) -> (f64, i32) {
     let mut client = Client::connect(bootstrap).named(client_id);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
-    let now_ms = i64::try_from(now.as_millis()).expect("a clock before the end of time");
+    let now_ms = i64::try_from(now.as_millis()).expect("a timestamp that fits in i64");
     let records = [(now_ms, vec![b'x'; bytes])];
     let batches = produce_request(BatchBuilder::new(), ("measured", &[0]), &records);
     let request = produce::Request { acks: 1, ..batches };
@@ -256,7 +256,7 @@ fn producers_and_consumers_keep_to_their_quotas_and_their_neighbours_are_free() 
         "alone {alone:.0} B/s, beside {beside:?}, produced {produced:?}, consumed {consumed:?}"
     );
     assert!(produced.1 > 0 && consumed.1 > 0, "{produced:?} {consumed:?}");
-    assert_eq!(beside.1, 0, "the neighbour was throttled");
+    assert_eq!(beside.1, 0, "the client without a quota was throttled");
     if rounds(0, 1) == 1 {
         for (rate, quota) in [(produced.0, slow), (consumed.0, 2.0 * slow)] {
             assert!((rate / quota - 1.0).abs() < 0.1, "{rate} instead of {quota}");
@@ -277,5 +277,5 @@ fn rates_and_throttle_times_were_written_by_the_live_jars() {
     assert!(status.success());
     let kept = workspace().join("broker/src/quota/tests/kafka.txt");
     let [made, kept] = [made, kept].map(|path| std::fs::read_to_string(path).unwrap());
-    assert!(made == kept, "tests/java/Quotas.java says how to write the file again");
+    assert!(made == kept, "see tests/java/Quotas.java for how to regenerate the file");
 }

@@ -212,8 +212,8 @@ fn users_of_plain_come_and_go_while_the_broker_runs() {
     let own = "username=\"node\" password=\"node-secret\" user_node=\"node-secret\"";
     let users = "user_admin=\"admin-secret\" user_bob=\"another\" user_dora=\"dora-secret\"";
     set(&mut admin, KEY, &format!("{module} {own} {users};"));
-    assert!(!serves(&mut alice), "she was removed");
-    assert!(serves(&mut bob), "he has another password, and is who he was");
+    assert!(!serves(&mut alice), "alice was removed");
+    assert!(serves(&mut bob), "a password change keeps existing sessions");
     let [dora, bob] = ["dora", "bob"]
         .map(|user| log_in(&mut Client::connect(&broker.bootstrap()), user).error_code);
     assert_eq!((dora, bob), (0, 58));
@@ -270,7 +270,7 @@ fn the_user_of_the_nodes_is_not_deleted_while_they_need_him() {
     };
     let _ = alter(&format!("--add-config {MECHANISM}=[password=node-secret]")).ok();
     let refused = alter(&format!("--delete-config {MECHANISM}")).failed();
-    assert!(refused.contains("The nodes log in at each other as this user"), "{refused}");
+    assert!(refused.contains("The nodes authenticate to each other as this user"), "{refused}");
     cluster.stop_together(&[1, 2, 3]);
 }
 

@@ -100,7 +100,7 @@ fn strangers_hold_nobody_up_and_are_named() {
     assert!(said.contains("1 brokers"), "{said}");
 
     let mut plain = connect(&broker);
-    plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).expect("it reads");
+    plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).expect("the broker reads");
     assert!(is_closed(&mut plain));
     let _ = broker.process().wait_for_line("set security.protocol=SSL");
     // They are closed in the end, though nothing comes from them.

@@ -29,7 +29,7 @@ fn a_cluster_gets_the_users_that_are_given() {
     let expected = vec![("admin".to_owned(), vec![(1, 4096), (2, 8192)])];
     assert_eq!(users(&mut Client::connect(&broker.bootstrap())), expected);
     let said = broker.process().output();
-    assert!(!said.contains("k-hush"), "a log holds the password");
+    assert!(!said.contains("k-hush"), "the log contains the password");
     broker.stop();
 
     // Whom the cluster knows keeps his password, and who is new in the settings gets in.
@@ -39,7 +39,7 @@ fn a_cluster_gets_the_users_that_are_given() {
     let late = ("late".to_owned(), vec![(1, 4096)]);
     assert_eq!(users(&mut Client::connect(&broker.bootstrap())), [expected, vec![late]].concat());
     let said = broker.process().output();
-    assert!(said.contains("not used: admin has another password by now"), "{said}");
+    assert!(said.contains("ignored: admin now has a different password"), "{said}");
     broker.stop();
     let node = node.with(KEY, "admin:k-hush");
     let mut refused = node.launch();

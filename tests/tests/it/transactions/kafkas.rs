@@ -101,7 +101,7 @@ impl Transactions {
         let version = if producer.begin == Begin::Bumping { 5 } else { 3 };
         assert_eq!(producer.known.end(&mut self.client, version, committed), NONE);
         let ended = eventually(|| (self.end() > before).then_some(()));
-        assert!(ended.is_some(), "no marker comes");
+        assert!(ended.is_some(), "the marker was never written");
     }
 }
 

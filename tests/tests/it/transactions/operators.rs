@@ -58,9 +58,9 @@ fn stable_offset(client: &mut Client, group: &str, topic: &str) -> Result<i64, i
 fn metrics(address: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener is open");
     write!(stream, "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-        .expect("it reads");
+        .expect("the broker reads");
     let mut said = String::new();
-    stream.read_to_string(&mut said).expect("an answer");
+    stream.read_to_string(&mut said).expect("a response");
     said
 }
 
@@ -85,11 +85,11 @@ fn assert_said_for_whom_readers_wait(
         }
         let said = broker.process().output();
         let lines =
-            said.lines().filter(|line| line.contains("A reader of what is committed waits"));
+            said.lines().filter(|line| line.contains("A read_committed consumer is blocked by"));
         let lines: Vec<_> = lines.map(str::to_owned).collect();
         (lines.len() >= 2).then_some(lines)
     });
-    let said = said.expect("the log says for whom");
+    let said = said.expect("the log names the blocking transactions");
     let of_producer = format!("producer_id={producer_id}");
     for words in [
         ["INFO", "partition=open-0", "transactional_id=writer", "aborted_in_s=", &of_producer],
@@ -139,9 +139,11 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
         let unstable = ErrorCode::UnstableOffsetCommit.code();
         assert_eq!(stable_offset(client, "readers", "open"), Err(unstable));
         let said = broker.process().output();
-        said.lines().find(|line| line.contains("A group waits for its offsets")).map(str::to_owned)
+        said.lines()
+            .find(|line| line.contains("A group's offsets are blocked by an open transaction"))
+            .map(str::to_owned)
     });
-    let told = told.expect("the log says for whom");
+    let told = told.expect("the log names the blocking transaction");
     for word in ["group=readers", "offset=\"open-0\"", "transactional_id=writer"] {
         assert!(told.contains(word), "{word} is not in: {told}");
     }
@@ -165,7 +167,10 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
     let found = tool("find-hanging --broker-id 1");
     let line = found.lines().find(|line| line.starts_with("hanging")).unwrap_or_default();
     assert!(line.contains(&producer.id.to_string()), "{found}");
-    assert!(!found.contains("open"), "its coordinator knows it: {found}");
+    assert!(
+        !found.contains("open"),
+        "a transaction that its coordinator knows is not hanging: {found}"
+    );
     let ours = |words: &str| {
         let mut command = Command::new(barnabas_binary());
         output_of(command.arg("txn").args(words.split(' ')).args(["-b", &bootstrap]), "").ok()

@@ -89,7 +89,7 @@ fn bring(client: &mut Client, transactional_id: &str, state: State, way: Way) ->
     let mut producer = match way {
         // The second one has fenced the first.
         Way::Classic => Producer::begin(client, transactional_id),
-        Way::Bumping => first.init(client, 5).expect("it is the only one"),
+        Way::Bumping => first.init(client, 5).expect("the epoch is bumped"),
     };
     if state != State::Empty {
         let begun = settled(|| match way {

@@ -65,7 +65,7 @@ fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
         let (stable, bytes) = poll(&mut client, end);
         // The record and the marker.
         assert_eq!(stable, end + 2);
-        assert!(bytes > 0, "the record at {end} is not there");
+        assert!(bytes > 0, "the record at {end} is missing");
         end = stable;
     }
     broker.stop();
@@ -123,8 +123,9 @@ fn a_producer_that_asks_again_for_its_epoch_is_fenced_by_a_rival_only() {
         write(&mut client, &mut producer);
         // On two connections: the answer on the first is lost.
         let mut first = Client::connect(&broker.bootstrap());
-        let lost = producer.init(&mut first, version).expect("its own producer goes on");
-        let mut next = producer.init(&mut client, version).expect("and may ask again");
+        let lost =
+            producer.init(&mut first, version).expect("the current producer can bump its epoch");
+        let mut next = producer.init(&mut client, version).expect("the bump can be retried");
         assert_eq!(next, lost);
         write(&mut client, &mut next);
         let _rival = Producer::begin(&mut client, "again");

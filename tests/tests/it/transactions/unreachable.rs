@@ -24,7 +24,7 @@ fn begin_two(client: &mut Client) -> [Producer; 2] {
         client.call(4, &find).coordinators[0].node_id == COORDINATOR
     });
     let ids = [ids.next(), ids.next()];
-    ids.map(|id| Producer::begin(client, &id.expect("one of many")))
+    ids.map(|id| Producer::begin(client, &id.expect("an ID on this coordinator")))
 }
 
 fn append(client: &mut Client, producer: &mut Producer, topic: &str) -> i16 {
@@ -43,7 +43,7 @@ fn a_transaction_that_cannot_be_finished_delays_no_other() {
     assert_eq!(settled(|| append(&mut lost, &mut stuck, TOPIC_LOST)), 0);
     cluster.kill(KILLED);
     cluster.wait_until_missed(KILLED);
-    assert_eq!(stuck.end(&mut coordinator, 5, true), 0, "it is decided");
+    assert_eq!(stuck.end(&mut coordinator, 5, true), 0, "the commit is decided");
 
     let mut leader = Client::connect(&cluster.bootstrap_of(LEADER));
     let mut waiting = Client::connect(&cluster.bootstrap_of(LEADER));

@@ -20,14 +20,16 @@ fn judge(topic: &str, of_broker: &[Config], enable: Option<&Config>) -> Option<S
     let of_broker = |key: &str| of_broker.iter().find(|one| one.name == key)?.value.as_deref();
     let prefix = of_broker(PREFIX).unwrap_or_default();
     if !topic.starts_with(prefix) {
-        return Some(format!("its name has to begin with {prefix} ({PREFIX} of the brokers)"));
+        return Some(format!("its name must begin with {prefix} (broker config {PREFIX})"));
     }
     match enable.map(|one| one.value.as_deref()) {
         Some(Some("true")) => None,
         None if of_broker(CREATE) == Some("true") => None,
-        None => Some(format!("it is not there; barnabas topic create {topic} --set {ENABLE}=true")),
+        None => Some(format!(
+            "it does not exist; run barnabas topic create {topic} --set {ENABLE}=true"
+        )),
         Some(_) => Some(format!(
-            "it does not take them yet; barnabas config set --topic {topic} {ENABLE}=true"
+            "it is not enabled as a DLQ; run barnabas config set --topic {topic} {ENABLE}=true"
         )),
     }
 }

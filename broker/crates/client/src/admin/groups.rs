@@ -175,7 +175,7 @@ pub async fn describe_consumers(
         Some(GroupKind::Consumer | GroupKind::Classic) | None => return Ok(described),
     };
     let message = format!(
-        "group {group} is a {kind} group, and Kafka's kafka-{kind}-groups.sh looks after those, as barnabas group does"
+        "group {group} is a {kind} group; use barnabas group or Kafka's kafka-{kind}-groups.sh"
     );
     Err(ClusterError::Refused { code: ErrorCode::GroupIdNotFound, message: Some(message) })
 }

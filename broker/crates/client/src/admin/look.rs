@@ -202,7 +202,7 @@ async fn unserved(
     if let Some(unknown) = orphans.iter().find(|one| !there.contains(one)) {
         return Err(ClusterError::Refused {
             code: ErrorCode::UnknownTopicOrPartition,
-            message: Some(format!("there is no partition {unknown}")),
+            message: Some(format!("partition {unknown} does not exist")),
         });
     }
     Ok(orphans.iter().map(|one| one.partition).collect())

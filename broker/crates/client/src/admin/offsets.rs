@@ -120,12 +120,14 @@ impl Position {
 /// Why an offset is none of these partitions, which end here.
 fn beyond(offset: i64, ends: &Offsets) -> Option<String> {
     let (partition, end) = ends.iter().find(|(_, end)| **end < offset)?;
-    Some(format!("{partition} ends at {end}, before {offset}; say end if you mean the end"))
+    Some(format!(
+        "offset {offset} is past the end of {partition} (end offset {end}); use end to select the end offset"
+    ))
 }
 
 /// Nobody leads a partition, so it neither takes nor gives anything.
 pub(super) fn not_led(partition: &TopicPartition) -> ClusterError {
-    let message = Some(format!("{partition}: no broker leads it"));
+    let message = Some(format!("{partition}: the partition has no leader"));
     ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message }
 }
 
@@ -183,7 +185,13 @@ mod tests {
         let ends = [(0, 19), (1, 7)].map(|(id, end)| (TopicPartition::new("letters", id), end));
         let beyond = |offset| beyond(offset, &Offsets::from(ends.clone()));
         assert_eq!(beyond(7), None);
-        assert!(beyond(8).unwrap().starts_with("letters-1 ends at 7, before 8"));
-        assert!(beyond(170).unwrap().starts_with("letters-0 ends at 19, before 170"));
+        assert!(
+            beyond(8).unwrap().starts_with("offset 8 is past the end of letters-1 (end offset 7)")
+        );
+        assert!(
+            beyond(170)
+                .unwrap()
+                .starts_with("offset 170 is past the end of letters-0 (end offset 19)")
+        );
     }
 }

@@ -180,15 +180,17 @@ impl<'de> Visitor<'de> for BytesVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         if map.next_key::<Cow<'de, str>>()?.is_none_or(|key| key != "base64") {
-            let why = "an object is no bytes; --registry writes it by a schema, and jq '.value |= tojson' \
-                       makes a string of it";
+            let why = "expected a string, found an object; use --registry to encode it with a schema, \
+                 or jq '.value |= tojson' to convert it to a string";
             return Err(A::Error::custom(why));
         }
         let encoded: Cow<'de, str> = map.next_value()?;
         let decoded = BASE64_STANDARD.decode(encoded.as_bytes()).map_err(A::Error::custom)?;
         match map.next_key::<Cow<'de, str>>()? {
             None => Ok(JsonBytes(Cow::Owned(decoded))),
-            Some(other) => Err(A::Error::custom(format!("{other} beside base64"))),
+            Some(other) => {
+                Err(A::Error::custom(format!("unexpected field {other} next to base64")))
+            }
         }
     }
 }

@@ -120,6 +120,6 @@ mod tests {
         let planned = [(partition(0), vec![3, 1]), (partition(2), vec![2, 1])].into();
         let (topics, brokers) = limits(&now, &planned);
         assert_eq!(topics["letters"], ["0:1,0:2,1:1,1:2", "0:3,1:3"]);
-        assert_eq!(brokers, [1, 2, 3].into(), "partition 2 only gets another leader");
+        assert_eq!(brokers, [1, 2, 3].into(), "partition 2 only changes its leader");
     }
 }

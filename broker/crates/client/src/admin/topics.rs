@@ -173,7 +173,7 @@ pub async fn perhaps_misspelt(
     let meant = missing.and_then(|name| Some((name, nearest(name, known())?)));
     Ok(match (meant, error) {
         (Some((name, near)), ClusterError::Refused { code, .. }) => {
-            let message = Some(format!("there is no topic {name}, but {near}"));
+            let message = Some(format!("topic {name} does not exist; did you mean {near}?"));
             ClusterError::Refused { code, message }
         }
         (_, error) => error,

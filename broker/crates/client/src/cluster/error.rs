@@ -10,15 +10,15 @@ use crate::ClientError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
     /// None of the addresses to begin with, or none of the brokers, with the reason of each.
-    #[error("no broker answers{}", reasons(.0))]
+    #[error("no broker is reachable{}", reasons(.0))]
     NobodyAnswers(Vec<(Address, ClientError)>),
     /// One broker, which alone could have answered.
     #[error(transparent)]
     Call(#[from] ClientError),
-    #[error("broker {0} is not there")]
+    #[error("broker {0} is offline or does not exist")]
     NoSuchBroker(i32),
     /// The two have no version of it in common.
-    #[error("the broker at {broker} does not know {api:?}")]
+    #[error("the broker at {broker} does not support {api:?}")]
     Unsupported { api: ApiKey, broker: Address },
     /// An answer that says no.
     #[error("{}", .message.as_deref().unwrap_or(words(.code)))]
@@ -85,7 +85,7 @@ pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
     if known == Some(ErrorCode::None) {
         return Ok(());
     }
-    let unknown = || format!("error {code}, which is newer than this client");
+    let unknown = || format!("error code {code}, which is unknown to this client");
     // Some brokers say nothing in so many words.
     let message = message.filter(|message| !message.is_empty()).map(str::to_owned);
     let message = message.or_else(|| known.is_none().then(unknown));
@@ -95,24 +95,24 @@ pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
 /// What a code says that comes without a message, for those that people meet.
 fn words(code: &ErrorCode) -> &'static str {
     match code {
-        ErrorCode::UnknownTopicOrPartition => "there is no such topic or partition",
+        ErrorCode::UnknownTopicOrPartition => "the topic or partition does not exist",
         ErrorCode::UnknownTopicId => "the topic was deleted",
-        ErrorCode::TopicAuthorizationFailed => "you have no right to this on the topic",
-        ErrorCode::GroupAuthorizationFailed => "you have no right to this on the group",
-        ErrorCode::ClusterAuthorizationFailed => "you have no right to this on the cluster",
-        ErrorCode::InvalidTopicException => "no topic can have this name",
-        ErrorCode::OffsetOutOfRange => "there is no such offset",
-        ErrorCode::MessageTooLarge => "the record is larger than the topic takes",
+        ErrorCode::TopicAuthorizationFailed => "not authorized for this operation on the topic",
+        ErrorCode::GroupAuthorizationFailed => "not authorized for this operation on the group",
+        ErrorCode::ClusterAuthorizationFailed => "not authorized for this operation on the cluster",
+        ErrorCode::InvalidTopicException => "invalid topic name",
+        ErrorCode::OffsetOutOfRange => "the offset is out of range",
+        ErrorCode::MessageTooLarge => "the record exceeds the topic's maximum size",
         ErrorCode::NotEnoughReplicas => "too few replicas are in sync",
-        ErrorCode::PolicyViolation => "a rule of the cluster forbids it",
-        ErrorCode::PreferredLeaderNotAvailable => "its first replica is not in sync",
-        ErrorCode::EligibleLeadersNotAvailable => "no broker that has it runs",
-        ErrorCode::TransactionalIdNotFound => "there is no such transactional id",
+        ErrorCode::PolicyViolation => "the request violates a cluster policy",
+        ErrorCode::PreferredLeaderNotAvailable => "the preferred leader is not in sync",
+        ErrorCode::EligibleLeadersNotAvailable => "no eligible replica is online",
+        ErrorCode::TransactionalIdNotFound => "the transactional ID does not exist",
         ErrorCode::SecurityDisabled => "the cluster has no authorizer",
-        ErrorCode::GroupIdNotFound => "there is no such group",
+        ErrorCode::GroupIdNotFound => "the group does not exist",
         ErrorCode::NonEmptyGroup => "the group has members",
-        ErrorCode::GroupSubscribedToTopic => "members of the group read the topic",
-        ErrorCode::UnknownMemberId => "the group has members, and only they commit offsets",
+        ErrorCode::GroupSubscribedToTopic => "the group is subscribed to the topic",
+        ErrorCode::UnknownMemberId => "the group is active, so only its members can commit offsets",
         other => other.name(),
     }
 }

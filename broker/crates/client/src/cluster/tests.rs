@@ -38,7 +38,7 @@ async fn who_answers_nowhere_is_named_with_the_reason() {
     let seeds = [seed("127.0.0.1:1".parse().unwrap())];
     let error = Cluster::connect(&seeds, Route::Advertised, config).await.unwrap_err();
     let said = error.to_string();
-    assert!(said.starts_with("no broker answers: 127.0.0.1:1: Connection refused"), "{said}");
+    assert!(said.starts_with("no broker is reachable: 127.0.0.1:1: Connection refused"), "{said}");
 }
 
 #[test]

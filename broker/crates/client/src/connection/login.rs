@@ -25,9 +25,9 @@ const AUTHENTICATE_VERSION: i16 = 1;
 pub(super) enum LoginError {
     #[error(transparent)]
     End(#[from] End),
-    #[error("it does not let this node in as {user}: {why}")]
+    #[error("authentication as {user} failed: {why}")]
     Refused { user: String, why: String },
-    #[error("it is not who this node looks for: {0}")]
+    #[error("failed to authenticate the server: {0}")]
     Stranger(String),
 }
 
@@ -67,7 +67,10 @@ impl Peer<'_> {
             return Ok(());
         }
         let has: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-        Err(self.refused(format!("it has no {mechanism}, but {}", has.join(", "))))
+        Err(self.refused(format!(
+            "mechanism {mechanism} is not enabled; the broker offers {}",
+            has.join(", ")
+        )))
     }
 
     /// SCRAM: the peer proves to know this node too.
@@ -79,7 +82,7 @@ impl Peer<'_> {
         let (proof, expected) = client.answer(&challenge).map_err(LoginError::Stranger)?;
         let answer = self.say(proof).await?;
         if !expected.is(&answer.auth_bytes) {
-            return Err(LoginError::Stranger("it does not know the password".to_owned()));
+            return Err(LoginError::Stranger("the SCRAM server signature is invalid".to_owned()));
         }
         Ok(answer.session_lifetime_ms)
     }

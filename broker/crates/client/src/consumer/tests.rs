@@ -305,7 +305,7 @@ async fn who_follows_a_topic_hears_that_it_is_gone() {
     create(&cluster, "replaced", 1, &[]).await;
     produce(&cluster, "replaced", 0..20, config(Compression::None)).await;
     delete(&cluster, "gone").await;
-    for (mut consumer, reason) in [(replaced, "made anew"), (gone, "there is no topic gone")] {
+    for (mut consumer, reason) in [(replaced, "recreated"), (gone, "there is no topic gone")] {
         let error = loop {
             match consumer.next().await {
                 Ok(fetched) => assert!(fetched.unwrap().is_empty()),

@@ -290,7 +290,7 @@ async fn part(broker: &Broker, link: &watch::Receiver<Link>) -> Result<(), Clust
     if answer.is_ok() && !link.has_changed().unwrap_or(true) {
         return Ok(());
     }
-    let why = "what was under way may be lost; a broker also ends it where it refuses a record";
+    let why = "in-flight records may be lost; with acks=0 a broker also closes the connection when it rejects a record";
     let peer = broker.client().address().clone();
     Err(ClientError::Disconnected { peer, why: why.into() }.into())
 }

@@ -44,7 +44,7 @@ impl BrokerConfig {
         none_of(
             configs,
             |name| LISTENER_KEYS.contains(name),
-            "Changing listeners needs a restart in this release",
+            "Changing listeners requires a restart in this release",
         )?;
         self.still_sound(one_broker, configs)
     }
@@ -89,7 +89,7 @@ impl BrokerConfig {
         };
         let sound = self.with_dynamic(default, broker);
         let sound = sound
-            .map_err(|error| InvalidRequest(error.to_string().replace("dynamic setting: ", "")))?;
+            .map_err(|error| InvalidRequest(error.to_string().replace("dynamic config: ", "")))?;
         for name in ["max.connections", "max.connection.creation.rate"] {
             if sound.number(name) == Some(0) {
                 return Err(cannot_follow(&format!("Invalid {name} 0")));
@@ -179,7 +179,7 @@ fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterError
         )));
     }
     if key.is_unsupported_protection(&value.to_string()) {
-        let why = "this protects something and is not there yet";
+        let why = "this security config is not supported yet";
         return Err(InvalidRequest(format!("{name}: {why}")));
     }
     Ok(())

@@ -16,7 +16,7 @@ fn load(more: &[&str]) -> Result<(OauthConfig, Vec<String>), String> {
     let sources = Sources { overrides, ..Sources::default() };
     let loaded = BrokerConfig::load(&sources).map_err(|why| why.to_string())?;
     let config = loaded.config.sasl.oauth().next().cloned();
-    Ok((config.ok_or("there is none")?, loaded.warnings))
+    Ok((config.ok_or("no OAUTHBEARER config")?, loaded.warnings))
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn what_is_not_verified_is_asked_for_and_warned_of() {
     let (config, warnings) = load(&[URL, ANY_AUDIENCE, ANY_ISSUER]).unwrap();
     assert!(matches!(config, OauthConfig::Signed { keys: KeySource::File(_), .. }));
     let said = warnings.join("\n");
-    assert!(said.contains("whatever their aud says") && said.contains("whatever their iss says"));
+    assert!(said.contains("with any aud claim") && said.contains("with any iss claim"));
 }
 
 /// Kafka takes unsigned tokens where nothing is said.
@@ -85,7 +85,7 @@ fn unsigned_tokens_are_taken_only_where_that_is_asked_for() {
         |option: &str| format!("listener.name.a.oauthbearer.sasl.jaas.config={MODULE} {option};");
     for given in [&[][..], &[&*jaas("")]] {
         let said = load(given).unwrap_err();
-        assert!(said.contains("needs the keys of the identity provider"), "{said}");
+        assert!(said.contains("needs the JWKS of the identity provider"), "{said}");
     }
     let class = "listener.name.a.oauthbearer.sasl.server.callback.handler.class=org.apache.kafka.common.\
                  security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
@@ -93,8 +93,8 @@ fn unsigned_tokens_are_taken_only_where_that_is_asked_for() {
         let (config, warnings) = load(&[given]).unwrap();
         assert!(matches!(config, OauthConfig::Unsecured(_)), "{config:?}");
         let said = warnings.join("\n");
-        assert!(said.contains("tokens that nobody has signed"), "{said}");
+        assert!(said.contains("accepts unsigned OAUTHBEARER tokens"), "{said}");
     }
     let said = load(&["sasl.server.callback.handler.class=com.example.Mine"]).unwrap_err();
-    assert!(said.contains("no classes are loaded here"), "{said}");
+    assert!(said.contains("Java classes cannot be loaded"), "{said}");
 }

@@ -34,7 +34,7 @@ impl Paths {
         if !self.0.is_empty() && !self.0.iter().any(|allowed| file.starts_with(allowed)) {
             let allowed: Vec<String> =
                 self.0.iter().map(|path| path.display().to_string()).collect();
-            return Err(format!("{path}: allowed.paths has only {}", allowed.join(", ")));
+            return Err(format!("{path} is not under allowed.paths ({})", allowed.join(", ")));
         }
         std::fs::read_to_string(&file).map_err(|error| format!("cannot read {path}: {error}"))
     }
@@ -61,7 +61,9 @@ impl Names {
             return Ok(Self(None));
         }
         let whole = Regex::new(&format!("^(?:{given})$"));
-        whole.map(|regex| Self(Some(regex))).map_err(|error| format!("is no pattern: {error}"))
+        whole
+            .map(|regex| Self(Some(regex)))
+            .map_err(|error| format!("invalid regular expression: {error}"))
     }
 
     pub(super) fn check(&self, name: &str) -> Result<(), String> {

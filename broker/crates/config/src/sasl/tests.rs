@@ -65,13 +65,21 @@ fn each_mistake_has_its_sentence() {
         org.apache.kafka.common.security.plain.PlainLoginModule required \
         username=\"admin\" password=\"\" user_admin=\"1\";";
     for (at, instead, said) in [
-        (2, NONE, "GSSAPI (Kerberos, the default) is not there yet"),
+        (2, NONE, "GSSAPI (Kerberos, the default) is not implemented yet"),
         (2, "sasl.enabled.mechanisms=PLAIN,GSSAPI", "GSSAPI"),
-        (2, "sasl.enabled.mechanisms=SCRAM-SHA-256", "PLAIN has to be in it"),
-        (2, "sasl.enabled.mechanisms=SCRAM", "SCRAM is none of PLAIN, SCRAM-SHA-256"),
-        (4, NONE, "has to say username="),
-        (4, EMPTY, "has to say username="),
-        (4, "listener.name.sasl_plaintext.plain.sasl.jaas.config=x", "has to stand required"),
+        (2, "sasl.enabled.mechanisms=SCRAM-SHA-256", "the list must contain PLAIN"),
+        (
+            2,
+            "sasl.enabled.mechanisms=SCRAM",
+            "SCRAM is not supported; use one of PLAIN, SCRAM-SHA-256",
+        ),
+        (4, NONE, "must set username="),
+        (4, EMPTY, "must set username="),
+        (
+            4,
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config=x",
+            "expected the flag `required`",
+        ),
     ] {
         let sentence = with(at, instead);
         assert!(sentence.contains(said), "{instead}: {sentence}");
@@ -79,9 +87,9 @@ fn each_mistake_has_its_sentence() {
     let nobody = USERS.split(" user_").next().unwrap().to_owned() + ";";
     let nobody = [LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, &nobody];
     let sentence = load(&nobody).unwrap_err();
-    assert!(sentence.contains("PLAIN on listener SASL_PLAINTEXT lets nobody in;"), "{sentence}");
+    assert!(sentence.contains("PLAIN on listener SASL_PLAINTEXT has no users;"), "{sentence}");
     let sentence = load(&[&nobody[..], &["sasl.jaas.config=a.B required;"]].concat()).unwrap_err();
-    assert!(sentence.contains("without listener and mechanism"), "{sentence}");
+    assert!(sentence.contains("without the listener and mechanism prefix"), "{sentence}");
 }
 
 #[test]

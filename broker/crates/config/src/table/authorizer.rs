@@ -5,7 +5,7 @@ use super::row::{ConfigKey, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     string("allow.everyone.if.no.acl.found").internal().acted(
-        "Whether everybody may do everything to a resource that no ACL speaks of."),
+        "Whether all operations are allowed on a resource that has no matching ACL."),
     string("super.users").internal().acted(
-        "Who may do everything without any ACL: principals such as User:admin, separated by semicolons."),
+        "Principals that bypass all ACLs, such as User:admin, separated by semicolons."),
 ];

@@ -8,112 +8,109 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("background.threads").default("10").min(1).cluster_wide().not_applicable(reasons::THREADS,
         "The number of threads for background tasks."),
     int("compression.gzip.level").default("-1").valid(Valid::GzipLevel).cluster_wide().acted(
-        "Compression level where the broker itself compresses with gzip; -1 is the codec's \
-         default."),
+        "The compression level when the broker compresses with gzip. -1 is the codec's default."),
     int("compression.lz4.level").default("9").range(1, 17).cluster_wide()
         .not_applicable(reasons::LZ4_LEVEL,
         "The compression level when the broker compresses with lz4."),
     string("compression.type").default("producer")
         .one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])
         .cluster_wide().acted(
-        "How batches are kept: producer keeps them as they come, any other value recompresses."),
+        "The codec of stored batches. producer keeps the producer's codec, and any other value recompresses."),
     int("compression.zstd.level").default("3").range(-131_072, 22).cluster_wide().acted(
-        "Compression level where the broker itself compresses with zstd."),
+        "The compression level when the broker compresses with zstd."),
     list("cordoned.log.dirs").default("").per_broker().not_implemented(reasons::DIRECTORY_MOVES,
         "Log directories that get no new partitions."),
     long("log.cleaner.backoff.ms").default("15000").min(0).cluster_wide().acted(
-        "How long a cleaner with nothing to clean waits."),
+        "How long the log cleaner sleeps when there is nothing to compact."),
     long("log.cleaner.dedupe.buffer.size").default("134217728").cluster_wide().acted(
-        "Memory of all cleaner threads for deduplication."),
+        "The total memory of all cleaner threads for deduplication."),
     long("log.cleaner.delete.retention.ms").default("86400000").min(0).cluster_wide().acted(
-        "How long a compacted topic keeps tombstones; while a replica is not in sync, longer."),
+        "How long a compacted topic retains tombstones. They are retained longer while a replica \
+         is out of sync."),
     boolean("log.cleaner.enable").default("true").acted("Whether compaction runs."),
     double("log.cleaner.io.buffer.load.factor").default("0.9").cluster_wide().acted(
-        "How full the deduplication buffer of a cleaner may get."),
+        "The maximum load factor of a cleaner's deduplication buffer."),
     int("log.cleaner.io.buffer.size").default("524288").min(0).cluster_wide().acted(
-        "Memory of all cleaner threads for reading and writing."),
+        "The total memory of all cleaner threads for I/O buffers."),
     double("log.cleaner.io.max.bytes.per.second").default("1.7976931348623157E308")
-        .cluster_wide().acted("Most bytes a second that the cleaners read and write together."),
+        .cluster_wide().acted("The maximum bytes per second that all cleaner threads read and write together."),
     long("log.cleaner.max.compaction.lag.ms").default("9223372036854775807").min(1)
         .cluster_wide().acted(
-        "A record of a compacted topic is compacted at the latest after this time."),
+        "The maximum time before a record of a compacted topic is compacted."),
     double("log.cleaner.min.cleanable.ratio").default("0.5")
         .valid(Valid::BetweenDoubles(0.0, 1.0)).cluster_wide().acted(
-        "Share of uncleaned bytes from which on a log is worth cleaning."),
+        "The minimum ratio of dirty bytes to total bytes at which a log is compacted."),
     long("log.cleaner.min.compaction.lag.ms").default("0").min(0).cluster_wide().acted(
-        "A record of a compacted topic is left alone for at least this time."),
+        "The minimum time before a record of a compacted topic can be compacted."),
     int("log.cleaner.threads").default("1").min(0).cluster_wide().acted(
-        "Threads that compact logs."),
+        "The number of log cleaner threads."),
     list("log.cleanup.policy").default("delete").one_of(&["compact", "delete"])
         .cluster_wide().acted(
-        "What happens to old records: delete removes old segments, compact keeps the last \
-         record of each key. Both may be given; an empty list keeps everything."),
+        "How old records are removed. delete removes old segments, and compact keeps the last \
+         record of each key. Both can be combined. An empty list retains everything."),
     list("log.dir").default("/tmp/kafka-logs").valid(Valid::NonEmptyList).acted(
-        "A directory for logs; log.dirs goes before it."),
+        "The log directory. log.dirs takes precedence."),
     long("log.dir.failure.timeout.ms").default("30000").min(1)
         .not_applicable(reasons::DIRECTORY_FAILURE,
-        "A broker that cannot report a failed log directory for this long stops."),
+        "A broker shuts down if it cannot report a failed log directory within this time."),
     list("log.dirs").valid(Valid::NonEmptyList).acted(
-        "Directories that hold the logs. Without it, log.dir."),
+        "The log directories. The default is log.dir."),
     long("log.flush.interval.messages").default("9223372036854775807").min(1)
-        .cluster_wide().acted("A log is synced to disk after this many records."),
+        .cluster_wide().acted("A log is fsynced after this many records."),
     long("log.flush.interval.ms").cluster_wide().acted(
-        "A log is synced to disk at the latest this long after a record was appended. Without \
-         it, log.flush.scheduler.interval.ms."),
+        "The maximum time between an append and the fsync of the log. The default is \
+         log.flush.scheduler.interval.ms."),
     int("log.flush.offset.checkpoint.interval.ms").default("60000").min(0).acted(
-        "How often the offsets up to which logs are on disk are written down."),
+        "How often the recovery points of logs are checkpointed."),
     long("log.flush.scheduler.interval.ms").default("9223372036854775807").acted(
         "The default of log.flush.interval.ms."),
     int("log.flush.start.offset.checkpoint.interval.ms").default("60000").min(0).acted(
-        "How often the start offsets of logs are written down."),
+        "How often log start offsets are checkpointed."),
     int("log.index.interval.bytes").default("4096").min(0).cluster_wide().acted(
-        "Bytes of records for each entry of an offset index."),
+        "The number of record bytes between two entries of the offset index."),
     int("log.index.size.max.bytes").default("10485760").min(4).cluster_wide().acted(
-        "Largest size of an index file."),
+        "The maximum size of an index file."),
     long("log.initial.task.delay.ms").default("30000").min(0).internal()
         .not_applicable(reasons::LOG_TASK_DELAY,
-        "How long background work on logs waits after the start."),
+        "The delay between startup and the first background tasks on logs."),
     long("log.message.timestamp.after.max.ms").default("3600000").min(0).cluster_wide().acted(
-        "How far a record's timestamp may lie after the broker's clock."),
+        "How far a record's timestamp can be ahead of the broker's clock."),
     long("log.message.timestamp.before.max.ms").default("9223372036854775807").min(0)
-        .cluster_wide().acted("How far a record's timestamp may lie before the broker's clock."),
+        .cluster_wide().acted("How far a record's timestamp can be behind the broker's clock."),
     string("log.message.timestamp.type").default("CreateTime")
         .one_of(&["CreateTime", "LogAppendTime"]).cluster_wide().acted(
-        "Whose timestamp a record carries: CreateTime is the producer's, LogAppendTime the \
-         broker's."),
+        "The source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime)."),
     boolean("log.preallocate").default("false").cluster_wide().not_applicable(reasons::PREALLOCATE,
-        "Whether the file of a new segment gets its full size at once."),
+        "Whether a new segment file is preallocated to its full size."),
     long("log.retention.bytes").default("-1").cluster_wide().acted(
-        "Largest size of a partition's log before old segments are deleted; -1 has no limit."),
+        "The size of a partition's log above which old segments are deleted. -1 means unlimited."),
     long("log.retention.check.interval.ms").default("300000").min(1).acted(
         "How often logs are checked for segments to delete."),
     int("log.retention.hours").default("168").acted(
-        "How long records are kept, in hours; log.retention.minutes and log.retention.ms go \
-         before it."),
+        "How long records are retained, in hours. log.retention.minutes and log.retention.ms take precedence."),
     int("log.retention.minutes").acted(
-        "How long records are kept, in minutes; log.retention.ms goes before it."),
+        "How long records are retained, in minutes. log.retention.ms takes precedence."),
     long("log.retention.ms").cluster_wide().acted(
-        "How long records are kept, in milliseconds; -1 keeps them for ever."),
+        "How long records are retained, in milliseconds. -1 means unlimited."),
     int("log.roll.hours").default("168").min(1).acted(
-        "A new segment begins after this many hours even if the old one is not full; \
-         log.roll.ms goes before it."),
+        "A segment is rolled after this many hours even if it is not full. log.roll.ms takes precedence."),
     int("log.roll.jitter.hours").default("0").min(0).acted(
-        "Largest random time, in hours, taken off the roll time; log.roll.jitter.ms goes before \
-         it."),
+        "The maximum random jitter, in hours, subtracted from the roll time. log.roll.jitter.ms \
+         takes precedence."),
     long("log.roll.jitter.ms").cluster_wide().acted(
-        "Largest random time, in milliseconds, taken off the roll time."),
+        "The maximum random jitter, in milliseconds, subtracted from the roll time."),
     long("log.roll.ms").cluster_wide().acted(
-        "A new segment begins after this many milliseconds even if the old one is not full."),
+        "A segment is rolled after this many milliseconds even if it is not full."),
     int("log.segment.bytes").default("1073741824").min(1_048_576).cluster_wide().acted(
-        "Largest size of one segment file."),
+        "The maximum size of a segment file."),
     long("log.segment.delete.delay.ms").default("60000").min(0).cluster_wide().acted(
         "How long the files of a deleted segment stay on disk."),
     int("max.decompressed.message.bytes").default("2147483639").range(1, 2_147_483_639)
-        .cluster_wide().acted("Largest record of a compressed batch, after decompression."),
+        .cluster_wide().acted("The maximum decompressed size of a record in a compressed batch."),
     int("message.max.bytes").default("1048588").min(0).cluster_wide().acted(
-        "Largest record batch that is accepted, as it is sent."),
+        "The maximum size of a record batch, as sent by the producer."),
     int("num.recovery.threads.per.data.dir").default("2").min(1).cluster_wide().acted(
-        "Threads that open and recover the logs of one directory at the start."),
+        "The number of threads per log directory that load and recover logs at startup."),
     int("num.replica.alter.log.dirs.threads").not_implemented(reasons::DIRECTORY_MOVES,
-        "Threads that move replicas between log directories."),
+        "The number of threads that move replicas between log directories."),
 ];

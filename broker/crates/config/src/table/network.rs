@@ -6,51 +6,47 @@ use super::row::{ConfigKey, Valid, int, list, long, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     list("advertised.listeners").valid(Valid::NonEmptyList).acted(
-        "Where clients are told to connect, as NAME://host:port for each listener. Without it, \
-         the listeners themselves, with this machine's name where they have no host."),
+        "The addresses that clients connect to, as NAME://host:port for each listener. The \
+         default is listeners, with this machine's hostname for an empty host."),
     int("connection.failed.authentication.delay.ms").default("100").min(0).acted(
-        "How long the answer to a failed authentication is held back."),
+        "The delay before the response to a failed authentication."),
     long("connections.max.idle.ms").default("600000").acted(
-        "A connection without traffic for this long is closed; a negative value never closes \
-         one."),
+        "An idle connection is closed after this long. A negative value disables the timeout."),
     long("connections.max.reauth.ms").default("0").acted(
-        "A client that has not authenticated again within this time is disconnected; 0 asks for \
-         no re-authentication."),
+        "A client is disconnected unless it re-authenticates within this time. 0 disables re-authentication."),
     list("early.start.listeners").acted(
-        "Listeners that may open before the access control entries are known. Those of controllers do, \
-         others never: only super users are served by then."),
+        "Listeners that may open before the ACLs are loaded. Controller listeners always do, and \
+         serve only super users until then. Other listeners never do."),
     string("inter.broker.listener.name").acted(
-        "The listener that brokers use among themselves."),
+        "The name of the listener for traffic between brokers."),
     string("listener.security.protocol.map")
         .default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT")
         .per_broker().acted(
         "The security protocol of each listener name, as NAME:PROTOCOL."),
     list("listeners").default("PLAINTEXT://:9092").valid(Valid::NonEmptyList).per_broker().acted(
-        "Where the broker listens, as NAME://host:port. Without a host it listens on every \
-         address."),
+        "The addresses to bind, as NAME://host:port. An empty host binds all interfaces."),
     int("max.connection.creation.rate").default("2147483647").min(0).cluster_wide().acted(
-        "Most new connections a second, of all listeners together or of one with the listener \
-         prefix."),
+        "The maximum number of new connections per second, for the whole broker or, with a \
+         listener prefix, for one listener."),
     int("max.connections").default("2147483647").min(0).cluster_wide().acted(
-        "Most connections at a time."),
+        "The maximum number of open connections."),
     int("max.connections.per.ip").default("2147483647").min(0).cluster_wide().acted(
-        "Most connections at a time from one address."),
+        "The maximum number of open connections from one IP address."),
     string("max.connections.per.ip.overrides").default("").cluster_wide().acted(
-        "Limits for single addresses or host names, as host:limit, instead of \
-         max.connections.per.ip."),
+        "Overrides of max.connections.per.ip for individual addresses or hostnames, as host:limit."),
     int("max.incremental.fetch.session.cache.slots").default("1000").min(0).acted(
-        "Most incremental fetch sessions that are remembered."),
+        "The maximum number of cached incremental fetch sessions."),
     int("max.request.partition.size.limit").default("2000").min(1).acted(
-        "Most partitions in the answer to one DescribeTopicPartitions."),
+        "The maximum number of partitions in one DescribeTopicPartitions response."),
     int("num.io.threads").default("8").min(1).cluster_wide().not_applicable(reasons::THREADS,
         "The number of request handler threads."),
     int("num.network.threads").default("3").min(1).cluster_wide().not_applicable(reasons::THREADS,
         "The number of network threads."),
     long("queued.max.request.bytes").default("-1").acted(
-        "Most bytes of requests that are held in memory before no more are read; -1 leaves it \
-         to the memory there is."),
+        "The maximum memory for requests. At the limit, the broker stops reading new ones. -1 \
+         derives the limit from the available memory."),
     int("queued.max.requests").default("500").min(1).not_applicable(reasons::REQUEST_QUEUE,
-        "Most requests that wait in Kafka's request queue."),
+        "The capacity of Kafka's request queue."),
     int("request.timeout.ms").default("30000").acted(
         "How long a coordinator or a partition leader waits for the response of another broker \
          before it reconnects."),
@@ -61,11 +57,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The timeout of the first attempt to connect to another node. It is 2000 and does not \
          grow unless this key or socket.connection.setup.timeout.max.ms is set."),
     int("socket.listen.backlog.size").default("50").min(1).acted(
-        "Connections that may wait to be accepted."),
+        "The maximum number of connections that wait to be accepted."),
     int("socket.receive.buffer.bytes").default("102400").acted(
-        "Receive buffer of client sockets; -1 leaves it to the system."),
+        "The receive buffer size of client sockets. -1 uses the OS default."),
     int("socket.request.max.bytes").default("104857600").min(1).acted(
-        "Largest request that is read; a longer one closes the connection."),
+        "The maximum size of a request. A larger request closes the connection."),
     int("socket.send.buffer.bytes").default("102400").acted(
-        "Send buffer of client sockets; -1 leaves it to the system."),
+        "The send buffer size of client sockets. -1 uses the OS default."),
 ];

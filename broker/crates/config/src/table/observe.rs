@@ -6,7 +6,7 @@ use super::row::{ConfigKey, int, list, long, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     list("config.providers").default("").cluster_wide().acted(
-        "Names of providers for ${provider:path:key} references in static settings; each needs \
+        "Names of providers for ${provider:path:key} references in static configs. Each needs \
          config.providers.NAME.class. References in dynamic configs are rejected."),
     int("kafka.metrics.polling.interval.secs").default("10").min(1)
         .not_applicable(reasons::JAVA_METRICS,
@@ -17,11 +17,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .cluster_wide().not_applicable(reasons::JAVA_METRICS,
         "Java classes that report metrics."),
     int("metrics.num.samples").default("2").min(1).not_applicable(reasons::JAVA_METRICS,
-        "Samples over which Kafka's metrics are computed."),
+        "The number of samples over which Kafka's metrics are computed."),
     string("metrics.recording.level").default("INFO").not_applicable(reasons::JAVA_METRICS,
         "The finest level of metrics that Kafka records."),
     long("metrics.sample.window.ms").default("30000").min(1).not_applicable(reasons::JAVA_METRICS,
-        "Length of one sample of Kafka's metrics."),
+        "The duration of one sample of Kafka's metrics."),
     int("telemetry.max.bytes").default("1048576").min(1).acted(
-        "Largest metrics message that a client may push."),
+        "The maximum size of the metrics that a client can push in one request."),
 ];

@@ -5,33 +5,34 @@ use super::row::{ConfigKey, Valid, boolean, list, long, password, string};
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     password("barnabas.add.scram").acted(
-        "Users that the cluster gets when a controller with this setting starts, as \
-         SCRAM-SHA-512=[name=admin,password=secret], several with commas between them. One that it has, or that \
-         was removed, stays as it is."),
+        "SCRAM users to create when this controller starts, as a comma-separated list of \
+         SCRAM-SHA-512=[name=admin,password=secret]. Users that already exist or were deleted are \
+         not changed."),
     string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).acted(
-        "What an acks=all answer promises. power-loss: with a single in-sync replica the records \
-         are on stable storage first. kafka: they are in the page cache, as Kafka has it."),
+        "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
+         records are fsynced first. kafka: the records are in the page cache, as in Kafka."),
     list("barnabas.http.listeners").default("http://127.0.0.1:9644").acted(
-        "Where to serve the page and /metrics over HTTP, as http://host:port; http://:9644 is every \
-         address. https://host:port has the keystore of ssl.keystore.location, or one of its own by \
-         listener.name.https.ssl.keystore.location. Empty: nowhere."),
+        "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
+         all interfaces. https://host:port uses ssl.keystore.location or \
+         listener.name.https.ssl.keystore.location. An empty list disables HTTP."),
     list("barnabas.http.names").default("").acted(
-        "Further names by which browsers reach the page, such as that of a proxy in front of it. \
-         Addresses, localhost and the names of advertised.listeners always work."),
+        "Additional hostnames under which browsers reach the web console, such as that of a \
+         reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \
+         allowed."),
     password("barnabas.http.registry.url").acted(
-        "The schema registry by which the page shows records in Avro, Protobuf and JSON Schema as JSON, as \
-         http://host:port, or https://user:password@host."),
+        "The schema registry that the web console uses to decode Avro, Protobuf and JSON Schema \
+         records, as http://host:port or https://user:password@host."),
     boolean("barnabas.http.write").default("false").acted(
-        "Whether things can be changed by the page without a login. Who is logged in may always \
-         do there what he may do as a client."),
+        "Whether unauthenticated users can make changes in the web console. Authenticated users \
+         always have the same permissions as through the Kafka API."),
     string("barnabas.jaas.file").acted(
-        "A file with JAAS sections KafkaServer { ... }; for SASL listeners without a sasl.jaas.config \
-         of their own. KAFKA_OPTS=-Djava.security.auth.login.config=FILE sets it."),
+        "A JAAS file with KafkaServer { ... }; sections, for SASL listeners that have no \
+         sasl.jaas.config. KAFKA_OPTS=-Djava.security.auth.login.config=FILE also sets it."),
     string("barnabas.log.format").default("text").one_of(&["text", "json"]).acted(
-        "How log lines are written to stderr."),
+        "The format of the log lines on stderr."),
     string("barnabas.log.level").default("info").valid(Valid::LogLevels).acted(
-        "Which log lines are written: a level (off, error, warn, info, debug, trace), or levels by \
-         module such as info,broker::group=debug."),
+        "The log level (off, error, warn, info, debug, trace), or per-module levels such as \
+         info,broker::group=debug."),
     long("barnabas.metadata.max.config.bytes").default("33554432").min(1).acted(
         "The maximum size of all topic configs, and separately of all group configs. A config counts as its \
          resource name, key and value plus 96 bytes. Set it on the controllers, and keep their \
@@ -44,11 +45,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Limits the partitions of the cluster, not counting replicas, to this number times the number of \
          registered brokers. Internal topics are always created. Set it on the controllers."),
     long("barnabas.scrub.bytes.per.second").default("8388608").min(1).acted(
-        "How fast the scrub reads sealed files, over all log directories."),
+        "The read rate of the scrub, across all log directories."),
     long("barnabas.scrub.interval.ms").default("604800000").min(-1).acted(
-        "How long after a scrub the next one begins: it compares every sealed file with the sum in \
-         barnabas-sealed and logs what is damaged. The first one begins an hour after the start, or \
-         after this time if it is less. -1: never."),
+        "The time between two scrubs. A scrub verifies every sealed file against its checksum in \
+         barnabas-sealed and logs corruption. The first scrub runs an hour after startup, or \
+         after this interval if it is shorter. -1 disables scrubbing."),
     long("barnabas.session.cache.max.bytes").default("268435456").min(1).acted(
         "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
          share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly."),
@@ -61,6 +62,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
          Principals share it fairly, and only requests that add state fail at the limit. -1 is a \
          quarter of the memory of the machine or the container."),
     string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).acted(
-        "How far compressed batches are validated. full: every record, as Kafka does. header: \
-         the batch header and its checksum only."),
+        "How compressed batches are validated. full: every record, as in Kafka. header: only the \
+         batch header and its checksum."),
 ];

@@ -8,28 +8,28 @@ use super::row::{ConfigKey, int, long};
 pub(super) const KEYS: &[ConfigKey] = &[
     int("alter.log.dirs.replication.quota.window.num").default("11").min(1)
         .not_implemented(reasons::DIRECTORY_MOVES,
-        "How many samples the quota on moving replicas between log directories remembers."),
+        "The number of samples for the quota on moving replicas between log directories."),
     int("alter.log.dirs.replication.quota.window.size.seconds").default("1").min(1)
         .not_implemented(reasons::DIRECTORY_MOVES,
-        "Length of one sample of the quota on moving replicas between log directories."),
+        "The duration of one sample for the quota on moving replicas between log directories."),
     int("controller.quota.window.num").default("11").min(1).acted(
-        "How many samples the quota on topic changes remembers."),
+        "The number of samples for the controller mutation quota."),
     int("controller.quota.window.size.seconds").default("1").min(1).acted(
-        "Length of one sample of the quota on topic changes."),
+        "The duration of one sample for the controller mutation quota."),
     long("follower.replication.throttled.rate").min(0).cluster_wide().internal().acted(
-        "Most bytes a second that the throttled replicas of this broker fetch together."),
+        "The maximum bytes per second that the throttled replicas on this broker fetch in total."),
     long("leader.replication.throttled.rate").min(0).cluster_wide().internal().acted(
-        "Most bytes a second that throttled followers fetch from this broker together."),
-    int("quota.window.num").default("11").min(1).acted("How many samples client quotas remember."),
+        "The maximum bytes per second that throttled followers fetch from this broker in total."),
+    int("quota.window.num").default("11").min(1).acted("The number of samples for client quotas."),
     int("quota.window.size.seconds").default("1").min(1).acted(
-        "Length of one sample of client quotas."),
+        "The duration of one sample for client quotas."),
     long("replica.alter.log.dirs.io.max.bytes.per.second").min(0).cluster_wide().internal()
         .not_implemented(reasons::DIRECTORY_MOVES,
-        "Most bytes a second for moving replicas between log directories of this broker."),
+        "The maximum bytes per second for moving replicas between the log directories of this broker."),
     int("replication.quota.window.num").default("11").min(1)
         .not_applicable(reasons::REPLICATION_QUOTA,
-        "How many samples replication quotas remember."),
+        "The number of samples for replication quotas."),
     int("replication.quota.window.size.seconds").default("1").min(1)
         .not_applicable(reasons::REPLICATION_QUOTA,
-        "Length of one sample of replication quotas."),
+        "The duration of one sample for replication quotas."),
 ];

@@ -10,10 +10,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Whether a new follower starts from the end of the tiered part of the log."),
     long("log.local.retention.bytes").default("-2").min(-2).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Bytes of a tiered log that stay on this machine; -2 follows log.retention.bytes."),
+        "How many bytes of a tiered log are retained locally. -2 uses log.retention.bytes."),
     long("log.local.retention.ms").default("-2").min(-2).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "How long records of a tiered log stay on this machine; -2 follows log.retention.ms."),
+        "How long records of a tiered log are retained locally. -2 uses log.retention.ms."),
     long("log.remote.copy.lag.bytes").default("-1").min(-1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
         "How many bytes a segment may lag before it must be copied to the remote tier."),
@@ -22,10 +22,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long a segment may lag before it must be copied to the remote tier."),
     int("remote.fetch.max.wait.ms").default("500").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Longest wait for records from the remote tier."),
+        "The maximum time to wait for records from the remote tier."),
     long("remote.list.offsets.request.timeout.ms").default("30000").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Longest wait for an offset lookup in the remote tier."),
+        "The timeout of an offset lookup in the remote tier."),
     long("remote.log.index.file.cache.total.size.bytes").default("1073741824").min(1)
         .cluster_wide().not_implemented(reasons::TIERED_STORAGE,
         "Disk space for cached indexes of remote segments."),
@@ -34,76 +34,76 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long an unused cached index of a remote segment is kept."),
     int("remote.log.manager.copier.thread.pool.size").default("10").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Threads that copy segments to the remote tier."),
+        "The number of threads that copy segments to the remote tier."),
     long("remote.log.manager.copy.max.bytes.per.second").default("9223372036854775807")
         .min(1).cluster_wide().not_implemented(reasons::TIERED_STORAGE,
-        "Most bytes a second copied to the remote tier."),
+        "The maximum bytes per second copied to the remote tier."),
     int("remote.log.manager.copy.quota.window.num").default("11").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "How many samples the remote copy quota remembers."),
+        "The number of samples for the remote copy quota."),
     int("remote.log.manager.copy.quota.window.size.seconds").default("1").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "Length of one sample of the remote copy quota."),
+        "The duration of one sample for the remote copy quota."),
     int("remote.log.manager.expiration.thread.pool.size").default("10").min(1)
         .cluster_wide().not_implemented(reasons::TIERED_STORAGE,
-        "Threads that delete expired remote segments."),
+        "The number of threads that delete expired remote segments."),
     long("remote.log.manager.fetch.max.bytes.per.second").default("9223372036854775807")
         .min(1).cluster_wide().not_implemented(reasons::TIERED_STORAGE,
-        "Most bytes a second fetched from the remote tier."),
+        "The maximum bytes per second fetched from the remote tier."),
     int("remote.log.manager.fetch.quota.window.num").default("11").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "How many samples the remote fetch quota remembers."),
+        "The number of samples for the remote fetch quota."),
     int("remote.log.manager.fetch.quota.window.size.seconds").default("1").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "Length of one sample of the remote fetch quota."),
+        "The duration of one sample for the remote fetch quota."),
     int("remote.log.manager.follower.thread.pool.size").default("2").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Threads that follow remote log metadata."),
+        "The number of threads that track remote log metadata on followers."),
     long("remote.log.manager.task.interval.ms").default("30000").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
         "How often remote log tasks run."),
     long("remote.log.manager.task.retry.backoff.max.ms").default("30000").min(1)
         .internal().not_implemented(reasons::TIERED_STORAGE,
-        "Longest wait before a remote log task is tried again."),
+        "The maximum backoff before a remote log task is retried."),
     long("remote.log.manager.task.retry.backoff.ms").default("500").min(1).internal()
         .not_implemented(reasons::TIERED_STORAGE,
-        "First wait before a remote log task is tried again."),
+        "The initial backoff before a remote log task is retried."),
     double("remote.log.manager.task.retry.jitter").default("0.2")
         .valid(Valid::BetweenDoubles(0.0, 0.5)).internal().not_implemented(reasons::TIERED_STORAGE,
-        "Random part of the wait before a remote log task is tried again."),
+        "The jitter of the backoff before a remote log task is retried."),
     int("remote.log.manager.thread.pool.size").default("2").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "Threads of remote log tasks."),
+        "The number of threads for remote log tasks."),
     int("remote.log.metadata.custom.metadata.max.bytes").default("128").min(0)
         .not_implemented(reasons::TIERED_STORAGE,
-        "Largest custom metadata of one remote segment."),
+        "The maximum size of the custom metadata of one remote segment."),
     string("remote.log.metadata.manager.class.name")
         .default("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager")
         .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
         "The class that keeps the metadata of remote segments."),
     string("remote.log.metadata.manager.class.path").not_implemented(reasons::TIERED_STORAGE,
-        "Where that class is found."),
+        "The class path of the remote log metadata manager."),
     string("remote.log.metadata.manager.impl.prefix").default("rlmm.config.")
         .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
-        "Prefix of the settings handed to the metadata manager."),
+        "The prefix of the configs passed to the remote log metadata manager."),
     string("remote.log.metadata.manager.listener.name").valid(Valid::NonEmpty)
         .not_implemented(reasons::TIERED_STORAGE,
         "The listener through which the metadata manager connects."),
     int("remote.log.reader.max.pending.tasks").default("100").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
-        "Most reads from the remote tier that may wait."),
+        "The maximum number of queued reads from the remote tier."),
     int("remote.log.reader.threads").default("10").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
-        "Threads that read from the remote tier."),
+        "The number of threads that read from the remote tier."),
     string("remote.log.storage.manager.class.name").valid(Valid::NonEmpty)
         .not_implemented(reasons::TIERED_STORAGE,
         "The class that stores segments in the remote tier."),
     string("remote.log.storage.manager.class.path").not_implemented(reasons::TIERED_STORAGE,
-        "Where that class is found."),
+        "The class path of the remote storage manager."),
     string("remote.log.storage.manager.impl.prefix").default("rsm.config.")
         .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
-        "Prefix of the settings handed to the storage manager."),
+        "The prefix of the configs passed to the remote storage manager."),
     boolean("remote.log.storage.system.enable").default("false")
         .not_implemented(reasons::TIERED_STORAGE,
-        "Whether tiered storage is on."),
+        "Whether tiered storage is enabled."),
 ];

@@ -8,82 +8,82 @@ use super::row::{
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     class("alter.config.policy.class.name").protects(
-        "A class that judges every change of a config."),
+        "A class that validates every config change."),
     string("authorizer.class.name").default("").acted(
-        "Who decides who may do what: org.apache.kafka.metadata.authorizer.StandardAuthorizer, which goes \
-         by ACLs. Empty: everyone may do everything."),
+        "Set this to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs. If \
+         it is empty, all operations are allowed."),
     class("client.quota.callback.class").protects(
         "A class that decides which quota applies to a client."),
     class("create.topic.policy.class.name").protects(
-        "A class that judges every request to create a topic."),
+        "A class that validates every request to create a topic."),
     long("delegation.token.expiry.check.interval.ms").default("3600000").min(1).acted(
         "How often expired delegation tokens are removed."),
     long("delegation.token.expiry.time.ms").default("86400000").min(1).acted(
         "How long a delegation token is valid before it must be renewed."),
     long("delegation.token.max.lifetime.ms").default("604800000").min(1).acted(
-        "Longest life of a delegation token, renewals included."),
+        "The maximum lifetime of a delegation token, including renewals."),
     password("delegation.token.secret.key").acted(
-        "The secret that delegation tokens are made with. It must be the same on all brokers."),
+        "The secret key that generates and verifies delegation tokens. It must be the same on all nodes."),
     class("principal.builder.class")
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
         .per_broker().protects(
         "The class that turns an authenticated connection into a principal."),
     class("sasl.client.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
-        "The class that answers SASL callbacks of broker-to-broker connections."),
+        "The class that handles SASL callbacks of inter-broker connections."),
     list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().acted(
         "SASL mechanisms that clients may use."),
     password("sasl.jaas.config").per_broker().acted(
-        "Login settings of a SASL mechanism, in JAAS form. For listeners only with their prefix, as \
+        "The JAAS config of a SASL mechanism. For a listener it needs a prefix: \
          listener.name.LISTENER.MECHANISM.sasl.jaas.config."),
     string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker()
         .not_implemented(reasons::KERBEROS,
         "Path of the kinit command."),
     long("sasl.kerberos.min.time.before.relogin").default("60000").per_broker()
         .not_implemented(reasons::KERBEROS,
-        "Shortest time between two Kerberos logins."),
+        "The minimum time between two Kerberos logins."),
     list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker()
         .not_implemented(reasons::KERBEROS,
-        "Rules from Kerberos principals to short names."),
+        "Rules that map Kerberos principals to short names."),
     string("sasl.kerberos.service.name").per_broker().not_implemented(reasons::KERBEROS,
         "The Kerberos name of the broker."),
     double("sasl.kerberos.ticket.renew.jitter").default("0.05").per_broker()
         .not_implemented(reasons::KERBEROS,
-        "Random part of the Kerberos renewal time."),
+        "The jitter of the Kerberos renewal time."),
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker()
         .not_implemented(reasons::KERBEROS,
-        "Share of a ticket's life after which it is renewed."),
+        "The fraction of a ticket's lifetime after which it is renewed."),
     class("sasl.login.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
-        "The class that answers SASL login callbacks."),
+        "The class that handles SASL login callbacks."),
     class("sasl.login.class").not_applicable(reasons::JAVA_LOGIN,
-        "The class that logs in."),
+        "The class that performs the SASL login."),
     int("sasl.login.connect.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
-        "Connect timeout towards an external identity provider."),
+        "The connect timeout for an external identity provider."),
     int("sasl.login.read.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
-        "Read timeout towards an external identity provider."),
+        "The read timeout for an external identity provider."),
     short("sasl.login.refresh.buffer.seconds").default("300").per_broker()
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Time before expiry at which a login is refreshed at the latest."),
+        "The minimum time between the refresh of a credential and its expiry."),
     short("sasl.login.refresh.min.period.seconds").default("60").per_broker()
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Shortest wait before a login is refreshed."),
+        "The minimum time before a credential is refreshed."),
     double("sasl.login.refresh.window.factor").default("0.8").per_broker()
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Share of a credential's life after which it is refreshed."),
+        "The fraction of a credential's lifetime after which it is refreshed."),
     double("sasl.login.refresh.window.jitter").default("0.05").per_broker()
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Random part of the refresh time."),
+        "The jitter of the credential refresh time."),
     long("sasl.login.retry.backoff.max.ms").default("10000").not_implemented(reasons::OAUTH_CLIENT,
-        "Longest wait between login attempts at an identity provider."),
+        "The maximum backoff between login attempts at an identity provider."),
     long("sasl.login.retry.backoff.ms").default("100").not_implemented(reasons::OAUTH_CLIENT,
-        "First wait between login attempts at an identity provider."),
+        "The initial backoff between login attempts at an identity provider."),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").acted(
-        "SASL mechanism towards controllers."),
+        "The SASL mechanism for connections to controllers."),
     string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").per_broker().acted(
-        "SASL mechanism between brokers."),
+        "The SASL mechanism for inter-broker connections."),
     boolean("sasl.oauthbearer.allow.unverified.audience").default("false").acted(
-        "Whether tokens are accepted without checking whom they are for."),
+        "Whether tokens are accepted without verifying their audience (aud)."),
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").acted(
-        "Whether tokens are accepted without checking who issued them."),
+        "Whether tokens are accepted without verifying their issuer (iss)."),
     string("sasl.oauthbearer.assertion.algorithm").default("RS256")
         .valid(Valid::OneOfIgnoreCase(&["ES256", "RS256"])).not_implemented(reasons::OAUTH_CLIENT,
         "Signature algorithm of the OAuth client assertion."),
@@ -91,7 +91,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Audience claim of the OAuth client assertion."),
     int("sasl.oauthbearer.assertion.claim.exp.seconds").default("300").range(0, 86400)
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Life of the OAuth client assertion."),
+        "The lifetime of the OAuth client assertion."),
     string("sasl.oauthbearer.assertion.claim.iss").not_implemented(reasons::OAUTH_CLIENT,
         "Issuer claim of the OAuth client assertion."),
     boolean("sasl.oauthbearer.assertion.claim.jti.include").default("false")
@@ -103,32 +103,32 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("sasl.oauthbearer.assertion.claim.sub").not_implemented(reasons::OAUTH_CLIENT,
         "Subject claim of the OAuth client assertion."),
     string("sasl.oauthbearer.assertion.file").not_implemented(reasons::OAUTH_CLIENT,
-        "A file with a ready OAuth client assertion."),
+        "A file with a pre-generated OAuth client assertion."),
     string("sasl.oauthbearer.assertion.private.key.file").not_implemented(reasons::OAUTH_CLIENT,
         "A file with the key that signs the OAuth client assertion."),
     password("sasl.oauthbearer.assertion.private.key.passphrase")
         .not_implemented(reasons::OAUTH_CLIENT,
-        "Passphrase of that key."),
+        "The passphrase of the key that signs the OAuth client assertion."),
     string("sasl.oauthbearer.assertion.template.file").not_implemented(reasons::OAUTH_CLIENT,
-        "A file with further claims of the OAuth client assertion."),
+        "A file with additional claims of the OAuth client assertion."),
     string("sasl.oauthbearer.client.credentials.client.id").not_implemented(reasons::OAUTH_CLIENT,
         "Client id of the OAuth client credentials grant."),
     password("sasl.oauthbearer.client.credentials.client.secret")
         .not_implemented(reasons::OAUTH_CLIENT,
         "Client secret of the OAuth client credentials grant."),
     int("sasl.oauthbearer.clock.skew.seconds").default("30").acted(
-        "Clock difference that is allowed when tokens are checked."),
+        "The allowed clock skew when tokens are validated."),
     list("sasl.oauthbearer.expected.audience").default("").acted(
-        "Audiences of which a token must name one."),
+        "The accepted audiences. A token must contain at least one of them."),
     string("sasl.oauthbearer.expected.issuer").acted("The issuer a token must have."),
     long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").acted(
-        "How often the keys of the identity provider are read again."),
+        "How often the JWKS of the identity provider is refreshed."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000").acted(
-        "Longest wait between attempts to read those keys."),
+        "The maximum backoff between attempts to fetch the JWKS."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms").default("100").acted(
-        "First wait between attempts to read those keys."),
+        "The initial backoff between attempts to fetch the JWKS."),
     string("sasl.oauthbearer.jwks.endpoint.url").acted(
-        "Where the keys of the identity provider are."),
+        "The URL of the identity provider's JWKS."),
     class("sasl.oauthbearer.jwt.retriever.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")
         .not_implemented(reasons::OAUTH_CLIENT,
@@ -140,34 +140,34 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The class that validates tokens. Only Kafka's DefaultJwtValidator and \
          BrokerJwtValidator are built in."),
     string("sasl.oauthbearer.scope").not_implemented(reasons::OAUTH_CLIENT,
-        "Scope asked for with the OAuth client credentials grant."),
+        "The scope requested with the OAuth client credentials grant."),
     string("sasl.oauthbearer.scope.claim.name").default("scope").acted(
         "The claim that holds the scope."),
     string("sasl.oauthbearer.sub.claim.name").default("sub").acted(
         "The claim that holds the subject."),
     string("sasl.oauthbearer.token.endpoint.url").not_implemented(reasons::OAUTH_CLIENT,
-        "Where tokens are fetched."),
+        "The URL of the identity provider's token endpoint."),
     class("sasl.server.callback.handler.class").acted(
-        "The class that answers SASL server callbacks."),
+        "The class that handles SASL server callbacks. Only Kafka's own handlers are accepted."),
     int("sasl.server.max.receive.size").default("524288").acted(
-        "Largest SASL message that is read before authentication."),
+        "The maximum size of a SASL message before authentication."),
     string("security.inter.broker.protocol").default("PLAINTEXT")
         .one_of(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]).acted(
-        "Security protocol between brokers, if inter.broker.listener.name is not given."),
+        "The security protocol between brokers, if inter.broker.listener.name is not set."),
     string("security.providers").protects(
         "Java security providers, which can replace the verification of certificates."),
     boolean("ssl.allow.dn.changes").default("false").acted(
-        "Whether a new certificate may carry another name."),
+        "Whether a reloaded certificate may have a different distinguished name."),
     boolean("ssl.allow.san.changes").default("false").acted(
-        "Whether a new certificate may carry other alternative names."),
+        "Whether a reloaded certificate may omit subject alternative names of the old one."),
     list("ssl.cipher.suites").default("").per_broker().acted("TLS cipher suites that may be used."),
     string("ssl.client.auth").default("none").one_of(&["required", "requested", "none"])
-        .per_broker().acted("Whether clients must show a certificate."),
+        .per_broker().acted("Whether clients must present a certificate."),
     list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").per_broker().acted(
         "TLS versions that may be used."),
     string("ssl.endpoint.identification.algorithm").default("https").per_broker().acted(
-        "How the name of the other end is checked against its certificate."),
-    class("ssl.engine.factory.class").per_broker().protects("The class that makes TLS engines."),
+        "How a server's hostname is verified against its certificate. An empty value disables verification."),
+    class("ssl.engine.factory.class").per_broker().protects("The class that creates TLS engines."),
     password("ssl.key.password").per_broker().acted("Password of the private key."),
     string("ssl.keymanager.algorithm").default("SunX509").per_broker()
         .equivalent(&["NewSunX509", "PKIX"]).protects(
@@ -175,11 +175,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
     password("ssl.keystore.certificate.chain").per_broker().acted(
         "The certificate chain, as PEM text."),
     password("ssl.keystore.key").per_broker().acted("The private key, as PEM text."),
-    string("ssl.keystore.location").per_broker().acted("File with the key and the certificate."),
-    password("ssl.keystore.password").per_broker().acted("Password of that file."),
-    string("ssl.keystore.type").default("JKS").per_broker().acted("Not asked: the file's bytes say whether it is JKS, PKCS12 or PEM."),
+    string("ssl.keystore.location").per_broker().acted("The keystore file, with the private key and the certificate."),
+    password("ssl.keystore.password").per_broker().acted("The password of the keystore file."),
+    string("ssl.keystore.type").default("JKS").per_broker().acted("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
     string("ssl.principal.mapping.rules").default("DEFAULT").acted(
-        "Rules from certificate names to short names."),
+        "Rules that map the distinguished name of a certificate to a username."),
     string("ssl.protocol").default("TLSv1.3").per_broker().not_applicable(reasons::JAVA_TLS_CONTEXT,
         "The protocol of Java's SSLContext."),
     string("ssl.provider").per_broker().equivalent(&["SunJSSE"]).protects(
@@ -193,7 +193,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
          SunPKIX, SunX509 and X509 are accepted."),
     password("ssl.truststore.certificates").per_broker().acted(
         "Trusted certificates, as PEM text."),
-    string("ssl.truststore.location").per_broker().acted("File with the trusted certificates."),
-    password("ssl.truststore.password").per_broker().acted("Password of that file."),
-    string("ssl.truststore.type").default("JKS").per_broker().acted("Not asked: the file's bytes say whether it is JKS, PKCS12 or PEM."),
+    string("ssl.truststore.location").per_broker().acted("The truststore file, with the trusted certificates."),
+    password("ssl.truststore.password").per_broker().acted("The password of the truststore file."),
+    string("ssl.truststore.type").default("JKS").per_broker().acted("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
 ];

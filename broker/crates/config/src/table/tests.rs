@@ -15,7 +15,11 @@ fn every_default_is_accepted_by_its_own_rule() {
                 let parsed = value::parse(key, key.name, default);
                 assert!(parsed.is_ok(), "{}: {parsed:?}", key.name);
                 let shown = parsed.unwrap().to_string();
-                assert_eq!(shown, default, "{} is shown as it is in the table", key.name);
+                assert_eq!(
+                    shown, default,
+                    "the default of {} must be in normalized form",
+                    key.name
+                );
             }
         }
     }

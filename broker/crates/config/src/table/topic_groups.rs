@@ -6,41 +6,42 @@ use super::row::{ConfigKey, Valid, boolean, int, list, long, string};
 #[rustfmt::skip]
 pub(super) const GROUP_KEYS: &[ConfigKey] = &[
     long("barnabas.share.retry.backoff.max.ms").default("60000").min(0).acted(
-        "Longest pause before a record that a member of the share group has released comes again; less than \
-         barnabas.share.retry.backoff.ms counts as that."),
+        "The maximum backoff before a released record is redelivered. It is at least \
+         barnabas.share.retry.backoff.ms."),
     long("barnabas.share.retry.backoff.ms").default("0").min(0).acted(
-        "The pause before a record that a member of the share group has released comes again; it \
+        "The backoff before a record that a member of the share group released is redelivered. It \
          doubles with each delivery."),
     int("consumer.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.consumer.assignment.interval.ms"]).acted(
-        "Shortest time between two assignments of the group."),
+        "The minimum time between two assignments of the group."),
     boolean("consumer.assignor.offload.enable").default("true")
         .falls_back_to(&["group.consumer.assignor.offload.enable"]).internal()
         .not_applicable(reasons::ASSIGNOR_OFFLOAD,
-        "Whether assignments are computed on a thread of their own."),
+        "Whether assignments are computed on a background thread."),
     int("consumer.heartbeat.interval.ms").default("5000").min(1)
         .falls_back_to(&["group.consumer.heartbeat.interval.ms"]).acted(
         "How often members send a heartbeat."),
     int("consumer.session.timeout.ms").default("45000").min(1)
         .falls_back_to(&["group.consumer.session.timeout.ms"]).acted(
-        "A member that is not heard of for this long is removed."),
+        "A member is removed after this long without a heartbeat."),
     boolean("errors.deadletterqueue.copy.record.enable").default("false").acted(
-        "Whether a dead letter holds the whole record, or only where it came from."),
+        "Whether a DLQ record contains the original record, or only its topic, partition and offset."),
     string("errors.deadletterqueue.topic.name").default("").acted(
-        "The topic for records that the share group gave up. Its name begins with what the broker has for \
-         errors.deadletterqueue.topic.name.prefix, and it has errors.deadletterqueue.group.enable=true."),
+        "The DLQ topic for records that the share group archives. Its name must start with the \
+         broker's errors.deadletterqueue.topic.name.prefix, and it must have \
+         errors.deadletterqueue.group.enable=true."),
     int("share.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.share.assignment.interval.ms"]).acted(
-        "Shortest time between two assignments of the group."),
+        "The minimum time between two assignments of the group."),
     boolean("share.assignor.offload.enable").default("true")
         .falls_back_to(&["group.share.assignor.offload.enable"]).internal()
         .not_applicable(reasons::ASSIGNOR_OFFLOAD,
-        "Whether assignments are computed on a thread of their own."),
+        "Whether assignments are computed on a background thread."),
     string("share.auto.offset.reset").default("latest").valid(Valid::OffsetReset).acted(
-        "Where a share group starts in a partition it has no state of."),
+        "Where a share group starts in a partition for which it has no state."),
     int("share.delivery.count.limit").default("5").min(2)
         .falls_back_to(&["group.share.delivery.count.limit"]).acted(
-        "How often a record is delivered before it is given up."),
+        "How many times a record is delivered before it is archived."),
     int("share.heartbeat.interval.ms").default("5000").min(1)
         .falls_back_to(&["group.share.heartbeat.interval.ms"]).acted(
         "How often members send a heartbeat."),
@@ -49,28 +50,28 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         "Whether records of open or aborted transactions are delivered."),
     int("share.partition.max.record.locks").default("2000").min(100)
         .falls_back_to(&["group.share.partition.max.record.locks"]).acted(
-        "Most records of one partition under lock at a time."),
+        "The maximum number of locked records per partition."),
     int("share.record.lock.duration.ms").default("30000").min(1000)
         .falls_back_to(&["group.share.record.lock.duration.ms"]).acted(
-        "How long a record that was handed to a member stays locked."),
+        "How long a record stays locked after a member acquires it."),
     boolean("share.renew.acknowledge.enable").default("true").acted(
         "Whether members may extend the lock of a record."),
     int("share.session.timeout.ms").default("45000").min(1)
         .falls_back_to(&["group.share.session.timeout.ms"]).acted(
-        "A member that is not heard of for this long is removed."),
+        "A member is removed after this long without a heartbeat."),
     long("streams.acceptable.recovery.lag").default("10000").min(0)
         .falls_back_to(&["group.streams.acceptable.recovery.lag"]).internal()
         .not_implemented(reasons::WARMUP_TASKS,
-        "Lag up to which a task counts as caught up."),
+        "The maximum lag at which a task counts as caught up."),
     int("streams.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.streams.assignment.interval.ms"]).acted(
-        "Shortest time between two assignments of the group."),
+        "The minimum time between two assignments of the group."),
     string("streams.assignor.name").falls_back_to(&["group.streams.assignors"]).acted(
         "The assignor of the streams group. Only sticky is accepted."),
     boolean("streams.assignor.offload.enable").default("true")
         .falls_back_to(&["group.streams.assignor.offload.enable"]).internal()
         .not_applicable(reasons::ASSIGNOR_OFFLOAD,
-        "Whether assignments are computed on a thread of their own."),
+        "Whether assignments are computed on a background thread."),
     int("streams.heartbeat.interval.ms").default("5000").min(1)
         .falls_back_to(&["group.streams.heartbeat.interval.ms"]).acted(
         "How often members send a heartbeat."),
@@ -79,11 +80,11 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         "How long an empty streams group waits for more members before its first assignment."),
     int("streams.num.standby.replicas").default("0").min(0)
         .falls_back_to(&["group.streams.num.standby.replicas"]).acted(
-        "Standby replicas of each task."),
+        "The number of standby replicas of each task."),
     int("streams.num.warmup.replicas").default("2").min(0)
         .falls_back_to(&["group.streams.num.warmup.replicas"]).internal()
         .not_implemented(reasons::WARMUP_TASKS,
-        "Tasks that may warm up at the same time."),
+        "The number of tasks that can warm up at the same time."),
     list("streams.rack.aware.assignment.tags").default("")
         .falls_back_to(&["group.streams.rack.aware.assignment.tags"]).acted(
         "Client tags that every member of a streams group should set. A member that lacks one \
@@ -91,7 +92,7 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
          place tasks by these tags."),
     int("streams.session.timeout.ms").default("45000").min(1)
         .falls_back_to(&["group.streams.session.timeout.ms"]).acted(
-        "A member that is not heard of for this long is removed."),
+        "A member is removed after this long without a heartbeat."),
     int("streams.task.offset.interval.ms").default("60000").min(1)
         .falls_back_to(&["group.streams.task.offset.interval.ms"]).internal()
         .not_implemented(reasons::WARMUP_TASKS,
@@ -103,8 +104,7 @@ pub(super) const CLIENT_METRICS_KEYS: &[ConfigKey] = &[
     int("interval.ms").default("300000").acted(
         "How often clients push the metrics of this subscription."),
     list("match").default("").acted(
-        "Which clients are asked: pairs such as client_software_name=.*java.*, all of which \
-         must match."),
+        "Selects the clients, with patterns such as client_software_name=.*java.*, all of which must match."),
     list("metrics").default("").acted(
-        "Name prefixes of the metrics that are asked for; * asks for all of them."),
+        "The name prefixes of the requested metrics. * requests all metrics."),
 ];

@@ -12,32 +12,33 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The backoff before a partition leader tries again to add a partition to a transaction. \
          It doubles from 5 to 200 unless this key is set."),
     int("producer.id.expiration.check.interval.ms").default("600000").min(1).internal().acted(
-        "How often idle producer ids are looked for."),
+        "How often producer IDs are checked for expiry."),
     int("producer.id.expiration.ms").default("86400000").min(1).cluster_wide().acted(
-        "How long the state of a producer that sends nothing is kept."),
+        "How long the state of an idle producer is retained."),
     int("transaction.abort.timed.out.transaction.cleanup.interval.ms").default("10000")
         .min(1).acted(
         "How long after its timeout an open transaction is aborted. Until then it can be committed."),
     int("transaction.max.timeout.ms").default("900000").min(1).acted(
-        "Longest timeout a transaction may ask for."),
+        "The maximum transaction timeout that a producer can request."),
     boolean("transaction.partition.verification.enable").default("true").cluster_wide().acted(
-        "Whether a partition asks the coordinator if a transaction is really going on."),
+        "Whether a partition leader verifies with the coordinator that the partition is in an \
+         ongoing transaction."),
     int("transaction.remove.expired.transaction.cleanup.interval.ms").default("3600000")
-        .min(1).acted("How often unused transactional ids are looked for."),
+        .min(1).acted("How often transactional IDs are checked for expiry."),
     int("transaction.state.log.load.buffer.size").default("5242880").min(1).acted(
         "The bytes that are read at a time when a partition of __transaction_state is loaded. \
          The size is 1 MiB unless this key is set."),
     int("transaction.state.log.min.isr").default("2").min(1).acted(
         "min.insync.replicas of the transaction state topic."),
     int("transaction.state.log.num.partitions").default("50").min(1).acted(
-        "Partitions of the transaction state topic."),
+        "The number of partitions of __transaction_state."),
     short("transaction.state.log.replication.factor").default("3").min(1).acted(
-        "Replicas of the transaction state topic."),
+        "The replication factor of __transaction_state."),
     int("transaction.state.log.segment.bytes").default("104857600").min(1).acted(
-        "Segment size of the transaction state topic."),
+        "The segment size of __transaction_state."),
     boolean("transaction.two.phase.commit.enable").default("false")
         .not_applicable(reasons::TWO_PHASE_COMMIT,
-        "Whether transactions may wait for an outside coordinator."),
+        "Whether transactions can take part in an external two-phase commit."),
     int("transactional.id.expiration.ms").default("604800000").min(1).acted(
         "How long the coordinator keeps a transactional ID that has no open transaction and is not used."),
 ];

@@ -111,7 +111,7 @@ pub(super) async fn describe(
     let described = groups::describe(&visitor.cluster, &group).await?;
     let lag = groups::lag(&visitor.cluster, std::slice::from_ref(&group)).await?.into_iter().next();
     if !lag.as_ref().is_some_and(GroupLag::is_there) {
-        return Err(ApiError::missing(format!("there is no group {group}")));
+        return Err(ApiError::missing(format!("group {group} does not exist")));
     }
     // Who may see a group need not see what is set for it.
     let resource = Resource::Group(group);
@@ -131,7 +131,7 @@ pub(super) async fn seek(
             .iter()
             .map(|one| format!("{} at {}", one.client_id, one.host))
             .collect();
-        let why = format!("the group has members, stop them first: {}", members.join(", "));
+        let why = format!("the group has active members; stop them first: {}", members.join(", "));
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }
     let committed = groups::committed(&cluster, &described).await?;
@@ -140,7 +140,7 @@ pub(super) async fn seek(
         None => committed.keys().cloned().collect(),
     };
     if partitions.is_empty() {
-        let why = format!("group {} has read nothing yet; say which topic it is about", seek.group);
+        let why = format!("group {} has no committed offsets; specify a topic", seek.group);
         return Err(ApiError::bad(why));
     }
     let to = match (seek.to.as_str(), seek.to.strip_prefix('@')) {

@@ -139,7 +139,10 @@ async fn read_page(
                 let known = partitions.len();
                 partitions.retain(|one| one.partition == only);
                 if partitions.is_empty() {
-                    let why = format!("{topic} has partitions 0 to {}, and no {only}", known - 1);
+                    let why = format!(
+                        "{topic} has no partition {only}; its partitions are 0 to {}",
+                        known - 1
+                    );
                     return Err(ApiError::missing(why));
                 }
             }
@@ -210,14 +213,14 @@ pub(super) async fn part(
     let found = match name {
         "key" => record.key,
         "value" => record.value,
-        _ => return Err(ApiError::missing("a record has a key and a value")),
+        _ => return Err(ApiError::missing("unknown record field; expected key or value")),
     };
     let mut bytes = found.map(|part| part.beginning).unwrap_or_default();
     if is_json {
         bytes = match schemas.read(vec![bytes], usize::MAX).await.pop() {
             Some(Read::Json(json)) => json.beginning,
             Some(Read::Unreadable(why)) => return Err(ApiError::bad(why)),
-            Some(Read::Plain) | None => return Err(ApiError::missing("it has no schema")),
+            Some(Read::Plain) | None => return Err(ApiError::missing("the data has no schema")),
         };
     }
     let name = format!("attachment; filename=\"{topic}-{partition}-{offset}.{part}\"");
@@ -234,7 +237,9 @@ fn read_places(text: &str) -> Result<BTreeMap<i32, i64>, ApiError> {
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
     let places = text.split(',').filter(|pair| !pair.is_empty()).map(place).collect();
-    Option::ok_or_else(places, || ApiError::bad(format!("{text:?} is no PARTITION:OFFSET,...")))
+    Option::ok_or_else(places, || {
+        ApiError::bad(format!("invalid cursor {text:?}; expected PARTITION:OFFSET,..."))
+    })
 }
 
 fn write_places(places: &BTreeMap<i32, i64>) -> String {

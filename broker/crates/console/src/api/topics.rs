@@ -58,7 +58,7 @@ pub(super) async fn describe(
     Path(name): Path<String>,
 ) -> Result<Json<TopicDescription>, ApiError> {
     let described = topics::describe(&visitor.cluster, &[&name]).await?;
-    let missing = || ApiError::missing(format!("there is no topic {name}"));
+    let missing = || ApiError::missing(format!("topic {name} does not exist"));
     described.into_iter().next().map(Json).ok_or_else(missing)
 }
 

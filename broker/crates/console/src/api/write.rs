@@ -35,9 +35,11 @@ pub(super) struct Written {
 fn read(said: &Value) -> Result<JsonRecord<'_>, String> {
     let record = JsonRecord::deserialize(said).map_err(|error| error.to_string())?;
     if record.key_schema.is_some() || record.value_schema.is_some() {
-        return Err("key_schema and value_schema: what has a schema is written by \
-                    barnabas produce TOPIC --from-json --registry URL"
-            .to_owned());
+        return Err(
+            "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
+             --from-json --registry URL"
+                .to_owned(),
+        );
     }
     Ok(record)
 }
@@ -98,7 +100,7 @@ pub(super) async fn write(
     let mut producer = Producer::open(&cluster, &topic, config).await?;
     producer.send(&record).await.map_err(refused)?;
     let written = producer.finish().await.map_err(refused)?;
-    let one = written.first().ok_or_else(|| ApiError::bad("nothing was written"))?;
+    let one = written.first().ok_or_else(|| ApiError::bad("no record was written"))?;
     Ok(Json(Written { partition: one.partition, offset: one.last_batch }))
 }
 

@@ -70,7 +70,7 @@ impl Group {
         }
         match self {
             Group::Classic(group) => group,
-            _ => unreachable!("it was made a classic one"),
+            _ => unreachable!("the group was just converted to classic"),
         }
     }
 

@@ -165,7 +165,7 @@ impl StateMachine for Machine {
                 let reason = "the loaded group is larger than group.max.size allows";
                 rebalance::prepare(&mut ctx, group, reason);
             } else if !group.members.is_empty() && group.state_timestamp_ms.is_none() {
-                let reason = "the loaded group had not settled yet";
+                let reason = "the loaded group had not completed its rebalance";
                 rebalance::prepare(&mut ctx, group, reason);
             }
         }
@@ -310,7 +310,7 @@ impl Machine {
                 }
             }
             TimerKey::Revocation { group, member } => {
-                let reason = "it has not given up its partitions within the rebalance timeout.";
+                let reason = "it failed to revoke its partitions within the rebalance timeout.";
                 self.expire_member(now, out, &group, &member, reason);
             }
             TimerKey::Assignment { group } | TimerKey::InitialRebalance { group } => {

@@ -42,7 +42,7 @@ macro_rules! counted {
 
 const COUNTED: [Names; 7] = [
     counted!("group_completed_rebalance", "Rebalances of classic groups"),
-    counted!("consumer_group_rebalance", "Rebalances of groups of KIP-848"),
+    counted!("consumer_group_rebalance", "Rebalances of consumer groups (KIP-848)"),
     counted!("share_group_rebalance", "Rebalances of share groups"),
     counted!("streams_group_rebalance", "Rebalances of streams groups"),
     counted!("offset_commit", "Offsets committed"),
@@ -110,7 +110,7 @@ impl GroupGauges {
             out.gauge(metric, "Groups by protocol.", &[("protocol", name)], all as f64);
         }
         self.collect_classic(out);
-        let help = "Committed offsets that are kept.";
+        let help = "Stored committed offsets.";
         for name in [
             "kafka_server_group_coordinator_metrics_offset_count",
             "kafka_coordinator_group_groupmetadatamanager_numoffsets",

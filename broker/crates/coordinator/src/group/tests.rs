@@ -218,8 +218,8 @@ async fn nothing_is_answered_before_it_is_durable() {
     let mut fetch = Box::pin(rig.fetch());
     tokio::select! {
         biased;
-        _ = &mut commit => panic!("answered before the batch is durable"),
-        _ = &mut fetch => panic!("read what is not durable"),
+        _ = &mut commit => panic!("responded before the batch was durable"),
+        _ = &mut fetch => panic!("read an offset that is not durable"),
         () = tokio::task::yield_now() => {}
     }
     assert!(log.release_one());

@@ -92,7 +92,7 @@ impl<M: StateMachine> Shared<M> {
     }
 
     pub(super) fn load_later(&self, partition: i32, epoch: i32, error: &dyn fmt::Display) {
-        error!("{}-{partition} cannot be loaded: {error}", M::TOPIC);
+        error!("Failed to load {}-{partition}: {error}", M::TOPIC);
         let at_ms = self.now().ms.saturating_add(RELOAD_DELAY_MS);
         self.loads.lock().retry.push_back((at_ms, partition, epoch));
         self.wake.notify.notify_one();

@@ -21,7 +21,7 @@ pub enum AppendError {
     #[error("the log cannot be written: {0}")]
     Storage(String),
     /// Who wrote the batch has panicked: a defect.
-    #[error("nobody knows whether the batch was written")]
+    #[error("it is unknown whether the batch was written")]
     Unanswered,
     /// The coordinator itself failed before there was a batch: a defect.
     #[error("the coordinator has panicked")]
@@ -48,7 +48,7 @@ pub enum ReplayError {
     NotLeader,
     #[error("the log cannot be read: {0}")]
     Storage(String),
-    #[error("the log holds what is not a record of this topic: {0}")]
+    #[error("the log contains an invalid record: {0}")]
     Corrupt(String),
     #[error("the coordinator has panicked")]
     Panicked,

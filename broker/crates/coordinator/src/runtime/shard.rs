@@ -297,7 +297,7 @@ impl<M: StateMachine> Shard<M> {
                 // As in every change of leader: the metadata say so in a moment.
                 debug!("{topic}-{partition}: {error}");
             } else {
-                error!("{topic}-{partition}: {error}; it is loaded again");
+                error!("{topic}-{partition}: {error}; reloading the partition");
             }
             self.owner.shard_failed(self.at.partition, self.at.epoch);
         }

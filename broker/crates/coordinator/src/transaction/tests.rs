@@ -44,7 +44,10 @@ impl World {
 
     fn take(&mut self, outcome: Outcome) {
         for record in &outcome.records {
-            assert!(record.batch_size() <= self.config.record_bytes_max, "the log refuses it");
+            assert!(
+                record.batch_size() <= self.config.record_bytes_max,
+                "the record exceeds the batch limit"
+            );
             let (key, value) = record.encode().unwrap();
             assert_eq!(
                 super::machine::record::Record::decode(key, value).unwrap().as_ref(),
@@ -78,7 +81,9 @@ impl World {
     }
 
     fn begin(&mut self) -> Producer {
-        let Ok(Answer::Producer(Ok(producer))) = self.init(None) else { panic!("not begun") };
+        let Ok(Answer::Producer(Ok(producer))) = self.init(None) else {
+            panic!("InitProducerId failed")
+        };
         producer
     }
 
@@ -215,7 +220,7 @@ fn wrong_calls_get_kafkas_errors() {
     world.finish();
     assert_eq!(world.answer(other), fenced(ErrorCode::InvalidTxnState).ok());
     let again = world.end(producer, Decision::Commit);
-    assert_eq!(again, goes_on(producer), "its answer may have been lost");
+    assert_eq!(again, goes_on(producer), "a retried commit succeeds");
     assert_eq!(world.end(producer, Decision::Abort), fenced(ErrorCode::InvalidTxnState));
 }
 
@@ -250,7 +255,7 @@ fn what_no_record_holds_is_refused_alone() {
         };
         let refused_at = (0..).find(|number| add(*number) != DONE).unwrap();
         assert_eq!(add(refused_at), refused(ErrorCode::UnknownServerError));
-        assert_eq!(add(0), DONE, "the transaction goes on");
+        assert_eq!(add(0), DONE, "the transaction is still ongoing");
         let waiting = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
         assert!((6..10).contains(&world.orders[0].partitions.len()));
         world.finish();
@@ -267,7 +272,7 @@ fn a_producer_that_begins_anew_is_not_fenced_by_itself_but_by_a_rival() {
     let first = world.init(Some(old)).unwrap_err();
     let again = world.init(Some(old)).unwrap_err();
     assert_eq!(world.orders[0].decision, Decision::Abort);
-    assert_eq!(world.orders[0].producer.epoch, old.epoch + 1, "what it still sends is refused");
+    assert_eq!(world.orders[0].producer.epoch, old.epoch + 1, "late requests are fenced");
     world.finish();
     let new = Producer { epoch: old.epoch + 1, ..old };
     assert_eq!(world.answer(first), Some(Answer::Producer(Ok(new))));
@@ -333,7 +338,7 @@ fn who_waits_for_a_leader_that_is_away_is_answered_in_time() {
     let next = world.add(producer, 0).unwrap_err();
     let rival = world.init(None).unwrap_err();
     world.pass(MARKER_WAIT_MS);
-    assert_eq!(world.answer(ending), goes_on(producer).ok(), "what is decided stays so");
+    assert_eq!(world.answer(ending), goes_on(producer).ok(), "the decision is final");
     assert_eq!(world.answer(next), refused(ErrorCode::ConcurrentTransactions).ok());
     let busy = Answer::Producer(Err(ErrorCode::ConcurrentTransactions));
     assert_eq!(world.answer(rival), Some(busy));
@@ -361,8 +366,14 @@ fn when_its_epochs_are_used_up_an_id_goes_on_with_another_producer_id() {
     let mut producer = first;
     while producer.id == first.id {
         let last = producer;
-        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else { panic!("not begun") };
-        assert_eq!(world.init(Some(last)), Ok(Answer::Producer(Ok(next))), "an answer was lost");
+        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+            panic!("InitProducerId failed")
+        };
+        assert_eq!(
+            world.init(Some(last)),
+            Ok(Answer::Producer(Ok(next))),
+            "a retry gets the same epoch"
+        );
         producer = next;
     }
     assert_eq!(producer.epoch, 0);
@@ -375,15 +386,23 @@ fn the_last_epoch_is_given_to_no_producer() {
     let mut world = World::new();
     let mut last = world.begin();
     while last.epoch < i16::MAX - 1 {
-        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else { panic!("not begun") };
+        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+            panic!("InitProducerId failed")
+        };
         last = next;
     }
     assert_eq!(world.add(last, 0), DONE);
     world.pass(ABORTED_AFTER_MS);
     world.finish();
-    let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else { panic!("not begun") };
+    let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+        panic!("InitProducerId failed")
+    };
     assert_eq!((next.epoch, next.id != last.id), (0, true));
-    assert_eq!(world.init(Some(last)), Ok(Answer::Producer(Ok(next))), "an answer was lost");
+    assert_eq!(
+        world.init(Some(last)),
+        Ok(Answer::Producer(Ok(next))),
+        "a retry gets the same epoch"
+    );
     assert_eq!(world.add(next, 0), DONE);
     world.pass(ABORTED_AFTER_MS);
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Abort));

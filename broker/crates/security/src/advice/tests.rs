@@ -49,7 +49,7 @@ fn config(more: &[&str]) -> BrokerConfig {
 #[test]
 fn a_cluster_that_would_not_form_is_told_the_line_that_mends_it() {
     let missing = said(&[AUTHORIZER, "super.users=User:admin"]);
-    assert!(missing.contains("know this one as User:node on listener CLIENTS"), "{missing}");
+    assert!(missing.contains("authenticates as User:node on listener CLIENTS"), "{missing}");
     assert!(missing.contains("on listener CONTROLLER"), "{missing}");
     assert!(missing.contains("super.users=User:admin;User:node"), "{missing}");
     assert_eq!(said(&[AUTHORIZER, "super.users=User:admin;User:node"]), "");
@@ -73,7 +73,7 @@ fn a_node_that_does_not_listen_to_others_of_its_name_is_found_out() {
 fn acls_that_protect_nothing_are_named() {
     let said = said(&[AUTHORIZER, "super.users=User:node;User:ANONYMOUS"]);
     assert!(
-        said.contains("everybody who reaches OPEN://localhost:9095 may do everything"),
+        said.contains("any client that can reach OPEN://localhost:9095 has full access"),
         "{said}"
     );
 }
@@ -82,16 +82,16 @@ fn acls_that_protect_nothing_are_named() {
 fn super_users_as_whom_nobody_can_log_in_are_named() {
     let users = "super.users=User:node;User:admin;User:scram;User:ghost";
     let plain = said(&[AUTHORIZER, users]);
-    assert!(plain.contains("nobody can log in as User:ghost, User:scram"), "{plain}");
+    assert!(plain.contains("no client can authenticate as User:ghost, User:scram"), "{plain}");
     assert!(plain.contains("Add user_ghost="), "{plain}");
     const SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
     let scram = said(&[AUTHORIZER, users, SCRAM]);
-    assert!(scram.contains("nobody can log in as User:ghost:"), "{scram}");
+    assert!(scram.contains("no client can authenticate as User:ghost:"), "{scram}");
     assert!(scram.contains("Set barnabas.add.scram=SCRAM-SHA-512=[name=ghost,"), "{scram}");
     let first = "barnabas.add.scram=SCRAM-SHA-512=[name=ghost,password=boo]";
     assert_eq!(said(&[AUTHORIZER, users, SCRAM, first]), "");
     let gone = said(&[AUTHORIZER, "super.users=User:node;User:gone", SCRAM]);
-    assert!(gone.contains("name another user in super.users and barnabas.add.scram"), "{gone}");
+    assert!(gone.contains("add another user to super.users and barnabas.add.scram"), "{gone}");
 }
 
 #[test]
@@ -100,14 +100,14 @@ fn first_users_whom_the_cluster_knows_otherwise_are_named() {
     assert_eq!(first("name=scram,password=hush"), "");
     assert_eq!(first("name=new,password=x"), "");
     let changed = first("name=scram,password=old");
-    assert!(changed.contains("not used: scram has another password by now"), "{changed}");
+    assert!(changed.contains("ignored: scram now has a different password"), "{changed}");
     assert!(!changed.contains("old"), "{changed}");
-    assert!(first("name=gone,password=x").contains("gone was removed"));
+    assert!(first("name=gone,password=x").contains("gone was deleted"));
 }
 
 #[test]
 fn passwords_that_can_be_read_on_the_way_are_said() {
     let local = "listeners=CLIENTS://:9092,OPEN://localhost:9095,CONTROLLER://localhost:9093";
-    assert!(said(&[local]).contains("everybody on the way can read the passwords"));
+    assert!(said(&[local]).contains("sends passwords in cleartext"));
     assert_eq!(said(&[]), "");
 }

@@ -43,13 +43,14 @@ pub async fn handshake(
         }
         Err(HandshakeError::IllegalState) => Ending::Open(illegal_state()),
         Err(HandshakeError::OutOfTurn) => {
-            let refusal = Refusal::silent("a second handshake came instead");
+            let refusal =
+                Refusal::silent("the client sent a second handshake during authentication");
             authenticator.report(client, &request.mechanism, &refusal);
             authenticator.hold_back().await;
             Ending::Last(illegal_state())
         }
         Err(HandshakeError::UnsupportedMechanism) => {
-            let why = "the listener does not have this mechanism (sasl.enabled.mechanisms)";
+            let why = "the mechanism is not enabled on this listener (sasl.enabled.mechanisms)";
             authenticator.report(client, &request.mechanism, &Refusal::silent(why));
             authenticator.hold_back().await;
             let error_code = ErrorCode::UnsupportedSaslMechanism.into();

@@ -41,7 +41,7 @@ pub async fn receive(
     let wall_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
     if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)? == Frame::Bare {
         let answer = answers::bare_message(authenticator, client, wall_ms, &frame).await;
-        let answer = answer.ok_or_else(|| io::Error::other("the client is refused"))?;
+        let answer = answer.ok_or_else(|| io::Error::other("authentication failed"))?;
         let length = u32::try_from(answer.len()).unwrap_or(u32::MAX);
         return Ok(Received::Answered([&length.to_be_bytes(), &answer[..]].concat().into()));
     }

@@ -191,6 +191,6 @@ impl OwnKeys {
 
 impl fmt::Debug for OwnKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OwnKeys")
+        f.write_str("NodeKeyCache")
     }
 }

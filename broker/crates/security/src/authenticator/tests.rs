@@ -152,7 +152,10 @@ fn a_user_is_gone_with_his_next_request_and_a_changed_password_is_no_removal() {
     assert!(world.log_in("alice", "1").is_none());
     assert!(world.authenticator.confirm(&alice, || NOW_MS).is_ok());
     world.remove("alice");
-    assert!(world.authenticator.confirm(&alice, || NOW_MS).is_err(), "what she waits for");
+    assert!(
+        world.authenticator.confirm(&alice, || NOW_MS).is_err(),
+        "a delayed request must fail too"
+    );
     // Made again before she says anything: she has to show the new password all the same.
     world.set_password("alice", "3");
     assert!(!world.serves(&alice));
@@ -186,7 +189,7 @@ fn a_node_whose_user_was_removed_does_not_get_in_by_its_settings() {
     let mut records = Vec::new();
     world.image.to_records(|record| records.push(record));
     records.into_iter().for_each(|record| again.commit(record));
-    assert!(!again.serves(&early), "he came before the node had read its metadata");
+    assert!(!again.serves(&early), "the session started before the metadata was loaded");
     assert!(again.log_in("node", "node-secret").is_none());
 }
 
@@ -196,7 +199,7 @@ fn names_that_nobody_has_are_asked_alike_by_all_nodes() {
     let mut nodes = [World::new(), World::new()];
     let asked = |nodes: &[World; 2], user| nodes.each_ref().map(|node| node.asks(user));
     let [one, other] = asked(&nodes, "nobody");
-    assert_ne!(one, other, "they have the same settings, and nothing else in common yet");
+    assert_ne!(one, other, "the nodes share only their config so far");
     for node in &mut nodes {
         let log_dirs = vec![Uuid::from_bytes([7; 16])];
         let broker = BrokerRegistration { id: 1, log_dirs, ..Default::default() };
@@ -231,7 +234,7 @@ fn names_that_nobody_has_look_like_those_of_users_also_when_another_comes() {
     let before = ask(&world);
     assert!(
         before.iter().all(|asked| (22..=26).contains(&look(asked).0)),
-        "as Kafka's tools do it"
+        "the salt length of Kafka's tools"
     );
     world.set_salted_password("bob", "1", 9000, &[7; 64]);
     let after = ask(&world);

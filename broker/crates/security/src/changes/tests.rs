@@ -87,8 +87,7 @@ fn users_and_quotas_are_named_if_they_were_changed() {
         Outcome::AlterClientQuotas(vec![QuotaAlterationResult { entity, result: Ok(()) }]);
     assert_eq!(
         changes(&Command::AlterClientQuotas(alter), &outcome),
-        [
-            "set the quotas of client-id by default, user alice: producer_byte_rate=1024, no request_percentage"
-        ]
+        ["set the quotas of default client-id, user alice: producer_byte_rate=1024, \
+             request_percentage deleted"]
     );
 }

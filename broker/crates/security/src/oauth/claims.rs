@@ -19,19 +19,19 @@ pub struct Bearer {
 /// Why the claims are not enough. Nothing of the token is in it but what the provider says of itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
-    #[error("it has no claim {0:?} of the right type")]
+    #[error("it has no claim {0:?} of the expected type")]
     Missing(String),
-    #[error("it has expired {0} s ago; the clock of this machine may be wrong")]
+    #[error("it expired {0} s ago; check the clock of this machine")]
     Expired(i64),
-    #[error("it is not valid for another {0} s; the clock of this machine may be wrong")]
+    #[error("it is not valid for another {0} s; check the clock of this machine")]
     NotYetValid(i64),
     #[error("it expires before it was issued")]
     Inconsistent,
-    #[error("it is for {found}, not for {expected:?}")]
+    #[error("its audience is {found}, expected one of {expected:?}")]
     Audience { found: String, expected: Vec<String> },
-    #[error("it was issued by {found}, not by {expected:?}")]
+    #[error("its issuer is {found}, expected {expected:?}")]
     Issuer { found: String, expected: String },
-    #[error("its claim {0:?} names a scope twice, or an empty one")]
+    #[error("its claim {0:?} has a duplicate or empty scope")]
     Scope(String),
     #[error("its claim {0:?} starts or ends with a space or a control character")]
     PaddedSubject(String),
@@ -85,7 +85,7 @@ fn check_audience(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError>
         Some(Value::Array(audiences)) if audiences.iter().any(is_expected) => Ok(()),
         Some(audience) if is_expected(audience) => Ok(()),
         found => Err(ClaimError::Audience {
-            found: found.map_or("nobody".to_owned(), Value::to_string),
+            found: found.map_or("missing".to_owned(), Value::to_string),
             expected: rules.expected_audience.clone(),
         }),
     }
@@ -96,7 +96,7 @@ fn check_issuer(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
     match claims.get("iss") {
         Some(Value::String(issuer)) if issuer == expected => Ok(()),
         found => Err(ClaimError::Issuer {
-            found: found.map_or("nobody".to_owned(), Value::to_string),
+            found: found.map_or("missing".to_owned(), Value::to_string),
             expected: expected.clone(),
         }),
     }
@@ -121,10 +121,7 @@ fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
 /// A time in seconds since 1970; what is below a second does not count.
 fn seconds(claims: &Object, name: &str) -> Result<i64, ClaimError> {
     let found = claims.get(name);
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a time too large for an i64 is its maximum"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at i64::MAX")]
     let number = found.and_then(|n| n.as_i64().or_else(|| n.as_f64().map(|n| n as i64)));
     let seconds = number.filter(|seconds| *seconds >= 0);
     seconds.ok_or_else(|| ClaimError::Missing(name.to_owned()))

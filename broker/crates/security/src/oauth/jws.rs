@@ -36,9 +36,9 @@ pub struct Jws<'a> {
 pub enum NoJws {
     #[error("it does not have three parts")]
     Parts,
-    #[error("a part of it is no base64")]
+    #[error("one of its parts is not valid base64")]
     Base64,
-    #[error("a part of it is no JSON object")]
+    #[error("its header or claims are not a JSON object")]
     Json,
     #[error(
         "its header or claims have more than {JSON_VALUES_MAX} JSON values; issue a token with fewer claims"

@@ -72,9 +72,9 @@ pub enum Unverified {
     /// The provider may have made the key a moment ago.
     #[error("the identity provider has no key for it (kid {kid:?}, alg {algorithm:?})")]
     NoKey { kid: Option<String>, algorithm: String },
-    #[error("its signature is wrong")]
+    #[error("its signature is invalid")]
     Signature,
-    #[error("it wants its reader to understand {0:?}")]
+    #[error("it has the unsupported critical headers {0:?}")]
     Critical(String),
 }
 
@@ -85,11 +85,12 @@ impl KeySet {
     /// What is wrong with the whole.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        let keys = set.get("keys").and_then(Value::as_array).ok_or("it has no array \"keys\"")?;
+        let keys =
+            set.get("keys").and_then(Value::as_array).ok_or("the JWKS has no \"keys\" array")?;
         let keys: Vec<Key> =
             keys.iter().filter_map(Value::as_object).filter_map(Key::parse).collect();
         if keys.is_empty() {
-            return Err("it has no key that signatures can be verified with".to_owned());
+            return Err("the JWKS has no usable signature key".to_owned());
         }
         Ok(Self { keys })
     }

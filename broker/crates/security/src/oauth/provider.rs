@@ -65,7 +65,7 @@ impl Provider {
         let thread = std::thread::Builder::new().name("oauth-keys".to_owned());
         if let Err(error) = thread.spawn(move || keeper.run()) {
             tracing::error!(
-                "No keys of the identity provider can be read, nobody gets in: {error}"
+                "Failed to start the JWKS refresh thread, so all tokens will be rejected: {error}"
             );
         }
         provider
@@ -128,8 +128,8 @@ impl Keeper {
         let mut failed: u32 = 0;
         let mut last = None;
         loop {
-            let read = attempt("reading the keys of the identity provider", || read(&self.source))
-                .unwrap_or_else(|| Err("it has panicked".to_owned()));
+            let read = attempt("fetching the JWKS", || read(&self.source))
+                .unwrap_or_else(|| Err("the fetch panicked".to_owned()));
             let Some(provider) = self.provider.upgrade() else { return };
             let pause = match read.and_then(|bytes| self.take(bytes, &mut last, &provider)) {
                 Ok(()) => {
@@ -141,8 +141,7 @@ impl Keeper {
                     if failed == 0 {
                         let source = name(&self.source);
                         tracing::warn!(
-                            "The keys of the identity provider cannot be read from {source}, the last \
-                             ones stay: {why}"
+                            "Failed to read the JWKS from {source}, keeping the previous keys: {why}"
                         );
                     }
                     let pause = self.pace.backoff.saturating_mul(1 << failed.min(20));
@@ -167,7 +166,7 @@ impl Keeper {
     ) -> Result<(), String> {
         if last.as_ref() != Some(&bytes) {
             provider.keys.store(Arc::new(KeySet::parse(&bytes)?));
-            tracing::info!(source = %name(&self.source), "Read the keys of the identity provider");
+            tracing::info!(source = %name(&self.source), "Loaded the JWKS of the identity provider");
             *last = Some(bytes);
         }
         Ok(())

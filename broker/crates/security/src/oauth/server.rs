@@ -63,7 +63,7 @@ impl Mechanism for OauthServer {
             Ok(bearer) => bearer,
             Err(invalid) => {
                 let mut refusal = Refusal::told(invalid.told.clone());
-                refusal.why = format!("the token is refused: {}", invalid.why);
+                refusal.why = format!("the token was rejected: {}", invalid.why);
                 self.refused = Some(refusal);
                 return Ok(Step::Challenge(invalid.told.into_bytes()));
             }

@@ -167,16 +167,16 @@ fn claims_are_judged_by_kafkas_rules() {
         (("iat", Value::Null), "no claim \"iat\""),
         (("iat", json!(now + 61)), "expires before"),
         (("nbf", json!(now + 31)), "not valid for another 31 s"),
-        (("aud", json!("x")), "it is for \"x\", not for"),
-        (("aud", Value::Null), "not for"),
-        (("aud", json!([])), "not for"),
-        (("iss", json!("https://idp/")), "issued by \"https://idp/\""),
+        (("aud", json!("x")), "its audience is \"x\", expected one of"),
+        (("aud", Value::Null), "expected one of"),
+        (("aud", json!([])), "expected one of"),
+        (("iss", json!("https://idp/")), "its issuer is \"https://idp/\""),
         (("sub", json!("")), "no claim \"sub\""),
         (("sub", json!(" alice")), "starts or ends with a space"),
         (("sub", json!("alice\u{0}")), "starts or ends with a space"),
         (("sub", json!(7)), "no claim \"sub\""),
-        (("scope", json!(["a", "a"])), "names a scope twice"),
-        (("scope", json!("")), "or an empty one"),
+        (("scope", json!(["a", "a"])), "duplicate or empty scope"),
+        (("scope", json!("")), "duplicate or empty scope"),
     ] {
         let said = check(std::slice::from_ref(&refused)).unwrap_err().to_string();
         assert!(said.contains(part), "{refused:?}: {said}");

@@ -24,9 +24,9 @@ pub struct Unacceptable {
 /// [`Unacceptable`].
 pub fn check(rules: &UnsecuredRules, token: &str, now_ms: i64) -> Result<Bearer, Unacceptable> {
     let refuse = |why| Unacceptable { why, missing_scope: None };
-    let jws = Jws::parse(token).map_err(|_| refuse("it is no token"))?;
+    let jws = Jws::parse(token).map_err(|_| refuse("it is not a valid JWT"))?;
     if jws.header("alg") != Some("none") || !jws.signature.is_empty() {
-        return Err(refuse("it is signed, and this listener takes unsecured tokens only"));
+        return Err(refuse("it is signed, and this listener accepts only unsigned tokens"));
     }
     let expires = time_ms(&jws.claims, "exp").map_err(refuse)?.ok_or(refuse("it has no exp"))?;
     let issued = time_ms(&jws.claims, "iat").map_err(refuse)?;
@@ -62,11 +62,8 @@ fn scope<'a>(rules: &UnsecuredRules, claims: &'a Object) -> BTreeSet<&'a str> {
 
 fn time_ms(claims: &Object, name: &str) -> Result<Option<i64>, &'static str> {
     let Some(found) = claims.get(name) else { return Ok(None) };
-    let seconds = found.as_f64().ok_or("a time is no number")?;
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a time too large for an i64 is its maximum"
-    )]
+    let seconds = found.as_f64().ok_or("a time claim is not a number")?;
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at i64::MAX")]
     Ok(Some((seconds * 1000.0).round() as i64))
 }
 

@@ -79,17 +79,17 @@ pub enum Frame {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unexpected {
     #[error(
-        "{0} came before the client has authenticated: this listener wants SASL \
-         (security.protocol in the client's settings)"
+        "received {0} before authentication, but this listener requires SASL (check the client's \
+         security.protocol)"
     )]
     Request(String),
-    #[error("{0} came while the client had to authenticate again")]
+    #[error("received {0} during re-authentication")]
     Interrupted(String),
-    #[error("it has sent too much without authenticating")]
+    #[error("the client sent too many requests without authenticating")]
     TooMuch,
-    #[error("its session is over and it has not authenticated again (connections.max.reauth.ms)")]
+    #[error("the SASL session expired without re-authentication (connections.max.reauth.ms)")]
     Expired,
-    #[error("its user or token has been removed")]
+    #[error("the client's user or token was removed")]
     Revoked,
 }
 
@@ -137,7 +137,7 @@ impl Exchange {
             return Err(Unexpected::TooMuch);
         }
         let key = api.and_then(ApiKey::from_code);
-        let name = || key.map_or("something that is no request".to_owned(), |key| key.to_string());
+        let name = || key.map_or("an unknown request".to_owned(), |key| key.to_string());
         match (&self.state, key) {
             (State::Authenticating { framing: Framing::Bare, .. }, _) => Ok(Frame::Bare),
             (State::Begun, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))

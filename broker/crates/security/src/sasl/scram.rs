@@ -96,7 +96,8 @@ impl ScramServer {
         if keys.iterations < ScramMechanism::ITERATIONS_MIN {
             let (has, min) = (keys.iterations, ScramMechanism::ITERATIONS_MIN);
             return Err(Refusal::silent(format!(
-                "the password of this user has {has} iterations, at least {min} are needed; set it anew"
+                "the user's credential has {has} iterations, but at least {min} are required; set \
+                 the password again"
             )));
         }
         let nonce = format!("{}{}", first.nonce, self.nonce);
@@ -120,7 +121,9 @@ impl Challenged {
             return Err(Refusal::silent("Invalid client nonce in the final client message"));
         }
         if last.channel_binding != self.first.gs2_header.as_bytes() {
-            return Err(Refusal::silent("the client wants a channel binding"));
+            return Err(Refusal::silent(
+                "the client requested channel binding, which is not supported",
+            ));
         }
         let signed =
             format!("{},{},{}", self.first.bare, self.challenge.text(), last.without_proof);
@@ -139,7 +142,7 @@ impl Challenged {
             }
             login => Err(Refusal::silent(match (login.is_some(), self.first.is_token) {
                 (true, false) => "wrong password",
-                (false, false) => "there is no such user for this mechanism",
+                (false, false) => "the user does not exist for this mechanism",
                 (true, true) => {
                     "wrong secret; delegation.token.secret.key must be the same on all nodes"
                 }
@@ -157,7 +160,7 @@ impl Mechanism for ScramServer {
         if message.len() > MESSAGE_BYTES_MAX {
             self.state = State::Over;
             return Err(Refusal::silent(format!(
-                "its SCRAM message has {} bytes, more than {MESSAGE_BYTES_MAX}",
+                "the SCRAM message has {} bytes, but the limit is {MESSAGE_BYTES_MAX}",
                 message.len()
             )));
         }
@@ -169,7 +172,7 @@ impl Mechanism for ScramServer {
                 Ok(Step::Challenge(answer))
             }
             State::Challenged(challenged) => challenged.judge(self.mechanism, message, now_ms),
-            State::Over => Err(Refusal::silent("the exchange is over")),
+            State::Over => Err(Refusal::silent("the exchange has already finished")),
         }
     }
 

@@ -49,13 +49,13 @@ impl Expiry {
         let before = WARNED_BEFORE.min(self.lifetime / WARNED_PART).as_secs();
         if days < 0 {
             return Some(format!(
-                "The certificate has expired on {day}: nobody can connect. Renew it"
+                "The certificate expired on {day}, so clients cannot connect. Renew it"
             ));
         }
         (now.as_secs() + before >= self.not_after.as_secs()).then(|| {
             format!(
-                "The certificate expires in {days} days, on {day}. Renew it: a changed file is taken over \
-                 without a restart"
+                "The certificate expires in {days} days, on {day}. Renew it: a changed file is \
+                 reloaded without a restart"
             )
         })
     }

@@ -13,8 +13,8 @@ pub fn explain(error: &Error) -> String {
         Error::InvalidCertificate(error) => explain_certificate(error),
         Error::AlertReceived(alert) => explain_alert(*alert),
         Error::NoCertificatesPresented => {
-            "the other side shows no certificate, and ssl.client.auth=required asks for one. A client also \
-             withholds a certificate whose key cannot be used: Ed448, DSA, or RSA-PSS before TLS 1.3"
+            "the peer sent no certificate, but ssl.client.auth=required. A client also withholds \
+             a certificate whose key cannot be used: Ed448, DSA, or RSA-PSS before TLS 1.3"
                 .into()
         }
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
@@ -51,32 +51,32 @@ pub fn explain(error: &Error) -> String {
 fn explain_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::ExpiredContext { not_after, .. } => {
-            format!("the other side's certificate has expired on {}: it needs a new one", moment(*not_after))
+            format!("the peer's certificate expired on {}: renew it", moment(*not_after))
         }
         CertificateError::NotValidYetContext { not_before, time } => format!(
-            "the other side's certificate is valid from {} on, and here it is {}: compare the clocks",
+            "the peer's certificate is not valid before {}, but the local time is {}: check the clocks",
             moment(*not_before),
             moment(*time),
         ),
         CertificateError::UnknownIssuer => {
-            "the other side's certificate is from an authority that is not in ssl.truststore: add it there"
+            "the peer's certificate is issued by a CA that is not in ssl.truststore: add the CA there"
                 .into()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let (named, wanted) = (names(presented), hosts::host_of(expected));
             format!(
-                "the other side's certificate names {named}, and not {wanted}: make one with {wanted} as \
-                 subject alternative name, or use a name that it has"
+                "the peer's certificate is for {named}, not {wanted}: create one with {wanted} as \
+                 a subject alternative name, or connect to a name in the certificate"
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "the other side's certificate is for another use (its extended key usage)".into()
+            "the extended key usage of the peer's certificate does not allow this use".into()
         }
         CertificateError::BadSignature => {
-            "the other side's certificate is not signed by whom it names, or it has not its key".into()
+            "the peer's certificate has an invalid signature, or the peer does not have its private key".into()
         }
         CertificateError::Other(other) if other.0.is::<Unsupported>() => other.to_string(),
-        other => format!("the other side's certificate is refused: {other}"),
+        other => format!("the peer's certificate was rejected: {other}"),
     }
 }
 
@@ -91,17 +91,17 @@ fn explain_alert(alert: AlertDescription) -> String {
         AlertDescription::UnknownCA
         | AlertDescription::CertificateUnknown
         | AlertDescription::BadCertificate => {
-            "the other side does not trust the certificate that it sees: its truststore lacks the authority, \
-             or the certificate does not name the host"
+            "the peer does not trust our certificate: its truststore lacks the CA, or the \
+             certificate does not match the hostname"
                 .into()
         }
         AlertDescription::CertificateExpired => {
-            "the other side finds the certificate that it sees expired".into()
+            "the peer reports that our certificate has expired".into()
         }
         AlertDescription::CertificateRequired => {
-            "the other side wants a certificate, and none was shown (ssl.keystore)".into()
+            "the peer requires a client certificate, but none was sent (ssl.keystore)".into()
         }
-        other => format!("the other side gives up with {other:?}"),
+        other => format!("the peer aborted the handshake with the alert {other:?}"),
     }
 }
 
@@ -109,5 +109,5 @@ fn explain_alert(alert: AlertDescription) -> String {
 pub(super) fn moment(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).ok();
     let time = seconds.and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
-    time.map_or_else(|| "an unknown day".to_owned(), |time| time.to_string())
+    time.map_or_else(|| "an unknown date".to_owned(), |time| time.to_string())
 }

@@ -24,13 +24,13 @@ pub(super) struct Identity(Vec<Arc<CertifiedKey>>);
 /// Why a keystore says nobody.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum IdentityError {
-    #[error("it holds no private key")]
+    #[error("it contains no private key")]
     NoKey,
-    #[error("it holds no certificate beside the private key")]
+    #[error("it contains a private key but no certificate")]
     NoCertificate,
     #[error("its private key cannot be used: {0}")]
     UnusableKey(String),
-    #[error("its certificate belongs to another private key")]
+    #[error("its certificate does not match its private key")]
     Unfit,
 }
 

@@ -47,7 +47,9 @@ enum Letters {
 /// Why `ssl.principal.mapping.rules` cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RuleError {
-    #[error("{0:?} is no rule; give DEFAULT or RULE:expression/replacement/ with L or U behind it")]
+    #[error(
+        "{0:?} is not a valid rule; expected DEFAULT or RULE:expression/replacement/ with an optional L or U suffix"
+    )]
     Syntax(String),
     #[error("the expression of RULE:{0}: {1}")]
     Expression(String, Box<fancy_regex::Error>),
@@ -62,7 +64,7 @@ pub enum NoName {
     NoMatch(String),
     #[error("the replacement {replacement:?} of ssl.principal.mapping.rules cannot be used: {why}")]
     Replacement { replacement: String, why: &'static str },
-    #[error("a rule of ssl.principal.mapping.rules takes too long for {0}")]
+    #[error("a rule of ssl.principal.mapping.rules exceeds the backtracking limit for {0}")]
     TooLong(String),
 }
 

@@ -58,7 +58,7 @@ pub enum Problem {
     NobodyTrusted { place: String },
     #[error("it has no certificate; set ssl.keystore.location and ssl.keystore.password")]
     NoKeystore,
-    #[error("there is nobody to trust; set ssl.truststore.location")]
+    #[error("no trusted CAs were found; set ssl.truststore.location")]
     NoTruststore,
     #[error(transparent)]
     Spoken(#[from] NothingSpoken),
@@ -69,16 +69,18 @@ pub enum Problem {
     )]
     OtherName { was: String, is: String },
     #[error(
-        "the certificate names {lost} no more; allow that with ssl.allow.san.changes=true, or restart"
+        "the new certificate lacks the names {lost}; set ssl.allow.san.changes=true, or restart the node"
     )]
     LostNames { lost: String },
-    #[error("the certificate has expired on {day}")]
+    #[error("the certificate expired on {day}")]
     Expired { day: String },
-    #[error("the certificate is valid from {day} on; it is taken then, or compare the clocks")]
+    #[error(
+        "the certificate is not valid before {day} and will be loaded then; if that is unexpected, check the clock"
+    )]
     Early { day: String },
     #[error(
-        "the truststore lacks the authority that the certificate of this node is from, so other nodes will \
-         not believe it; add that authority to ssl.truststore"
+        "the truststore lacks the CA of this node's certificate, so other nodes will reject it; \
+         add that CA to ssl.truststore"
     )]
     StrangeToOthers,
     #[error(transparent)]

@@ -128,7 +128,7 @@ impl NodeTls {
                 }
             };
             if let Err(error) = tokio::task::spawn_blocking(look).await {
-                tracing::error!(%error, "Keys and certificates could not be looked at");
+                tracing::error!(%error, "Failed to check keystores and truststores for changes");
             }
         }
     }
@@ -190,7 +190,7 @@ impl ListenerTls {
             Ok(ends) => {
                 self.take(ends);
                 renewal.taken(now);
-                tracing::info!(%listener, "Changed keys and certificates are used from now on");
+                tracing::info!(%listener, "Reloaded the TLS keys and certificates");
             }
             Err(problem) => {
                 if renewal.refused(now, &problem) {
@@ -228,5 +228,5 @@ fn hosts(config: &BrokerConfig, listener: &str) -> Vec<ServerName<'static>> {
 }
 
 fn say_kept(listener: &str, problem: &Problem) {
-    tracing::warn!(%listener, "The changed keys and certificates are not used, the old ones stay: {problem}");
+    tracing::warn!(%listener, "Failed to reload the TLS keys and certificates, keeping the old ones: {problem}");
 }

@@ -20,7 +20,7 @@ pub(super) struct Spoken {
 /// Nothing of what was asked for is spoken here.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NothingSpoken {
-    #[error("ssl.enabled.protocols={0}: only TLSv1.2 and TLSv1.3 are spoken")]
+    #[error("ssl.enabled.protocols={0}: only TLSv1.2 and TLSv1.3 are supported")]
     Protocol(String),
     #[error("ssl.cipher.suites={asked}: none of them is there for {protocols}; there are {there}")]
     Suite { asked: String, protocols: String, there: String },
@@ -35,9 +35,7 @@ impl Spoken {
             match protocol.as_str() {
                 "TLSv1.2" => versions.push(&TLS12),
                 "TLSv1.3" => versions.push(&TLS13),
-                old => {
-                    warnings.push(format!("ssl.enabled.protocols: {old} is not spoken any more"))
-                }
+                old => warnings.push(format!("ssl.enabled.protocols: {old} is not supported")),
             }
         }
         if versions.is_empty() {
@@ -50,7 +48,9 @@ impl Spoken {
             let there: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
             provider.cipher_suites.retain(|suite| suites.contains(&java_name(suite)));
             let missing = suites.iter().filter(|suite| !there.contains(suite));
-            warnings.extend(missing.map(|suite| format!("ssl.cipher.suites: no {suite} here")));
+            warnings.extend(
+                missing.map(|suite| format!("ssl.cipher.suites: {suite} is not supported")),
+            );
             if provider.cipher_suites.is_empty() {
                 return Err(NothingSpoken::Suite {
                     asked: suites.join(","),
@@ -90,6 +90,6 @@ mod tests {
         let one = format!("TLS_AES_256_GCM_SHA384,{OLD}");
         assert_eq!(spoken("TLSv1.2,TLSv1.3", &one), Ok((1, 1, 1)));
         assert!(spoken("TLSv1", "").unwrap_err().contains("only TLSv1.2 and TLSv1.3"));
-        assert!(spoken("TLSv1.3", OLD).unwrap_err().contains("there are TLS_AES_256_GCM_SHA384"));
+        assert!(spoken("TLSv1.3", OLD).unwrap_err().contains("use one of TLS_AES_256_GCM_SHA384"));
     }
 }

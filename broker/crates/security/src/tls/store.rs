@@ -45,27 +45,27 @@ pub(super) enum Purpose {
 pub enum StoreError {
     #[error("it is empty")]
     Empty,
-    #[error("it is no keystore: neither PKCS#12 nor JKS nor PEM")]
+    #[error("its format is not PKCS#12, JKS or PEM")]
     Unknown,
     #[error(
-        "it is a JCEKS keystore; make it PKCS#12 with keytool -importkeystore -srckeystore FILE \
-         -srcstoretype JCEKS -destkeystore NEW -deststoretype PKCS12"
+        "JCEKS is not supported; convert it to PKCS#12 with keytool -importkeystore -srckeystore \
+         FILE -srcstoretype JCEKS -destkeystore NEW -deststoretype PKCS12"
     )]
     Jceks,
     #[error("it needs a password")]
     NoPassword,
-    #[error("the password is wrong, or it is damaged")]
+    #[error("the password is wrong, or the store is corrupt")]
     WrongPassword,
     #[error("its private key needs a password (ssl.key.password)")]
     NoKeyPassword,
     #[error("the password of its private key is wrong (ssl.key.password)")]
     WrongKeyPassword,
     #[error(
-        "its private key is encrypted in the way of old OpenSSL; make it PKCS#8 with openssl pkcs8 \
+        "its private key uses legacy OpenSSL encryption; convert it to PKCS#8 with openssl pkcs8 \
          -topk8 -in FILE -out NEW"
     )]
     OldEncryption,
-    #[error("it is damaged: {0}")]
+    #[error("it is corrupt: {0}")]
     Damaged(String),
 }
 

@@ -172,7 +172,7 @@ fn a_client_is_who_its_certificate_says() {
     assert_eq!(who("requested", "", &nobody), Ok("User:ANONYMOUS".into()));
     assert_eq!(who("none", "", &alice), Ok("User:ANONYMOUS".into()));
     let refused = who("required", "", &nobody).unwrap_err();
-    assert!(refused.contains("shows no certificate"), "{refused}");
+    assert!(refused.contains("sent no certificate"), "{refused}");
 }
 
 #[test]
@@ -231,24 +231,24 @@ fn mistakes_with_certificates_are_named() {
     let wrong_name = refused(&|_| (), "kafka-2");
     assert_eq!(
         wrong_name,
-        "client: the other side's certificate names localhost, and not kafka-2: make one with kafka-2 as \
-         subject alternative name, or use a name that it has"
+        "client: the peer's certificate is for localhost, not kafka-2: create one with kafka-2 as \
+         a subject alternative name, or connect to a name in the certificate"
     );
     let expired = refused(&|params| params.not_after = date_time_ymd(2020, 1, 1), "localhost");
-    assert!(expired.contains("has expired on Jan  1 00:00:00 2020"), "{expired}");
+    assert!(expired.contains("expired on Jan  1 00:00:00 2020"), "{expired}");
     let future = refused(&|params| params.not_before = date_time_ymd(3000, 1, 1), "localhost");
-    assert!(future.contains("compare the clocks"), "{future}");
+    assert!(future.contains("check the clocks"), "{future}");
     let for_clients = |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     };
     let purpose = refused(&for_clients, "localhost");
-    assert!(purpose.contains("for another use"), "{purpose}");
+    assert!(purpose.contains("extended key usage"), "{purpose}");
     let broker = server(&files.who("broker", &ca.person("broker"), &[&ca.pem]), &[]);
     let other = Authority::new("other");
     let stranger = client(&files.who("stranger", &ca.person("x"), &[&other.pem]), &[]);
     let unknown = meet(&broker, &stranger, "localhost").unwrap_err();
-    assert!(unknown.contains("not in ssl.truststore: add it there"), "{unknown}");
+    assert!(unknown.contains("not in ssl.truststore: add the CA there"), "{unknown}");
     let blind = client(&alice, &["ssl.endpoint.identification.algorithm="]);
     assert_eq!(meet(&broker, &blind, "kafka-2"), Ok("User:ANONYMOUS".into()));
 }
@@ -264,7 +264,7 @@ fn host_names_that_end_in_a_number_are_verified() {
     assert_eq!(connect("kafka.1", "kafka.1"), Ok("User:ANONYMOUS".into()));
     for other in ["kafka.2", "kafka.1.invalid", "kafka.*.invalid"] {
         let error = connect(other, "kafka.1").unwrap_err();
-        assert!(error.contains(&format!("names {other}, and not kafka.1:")), "{error}");
+        assert!(error.contains(&format!("is for {other}, not kafka.1:")), "{error}");
     }
     assert!(alice.for_host("10.1").is_err());
 }
@@ -283,7 +283,7 @@ fn mistakes_with_keystores_are_named() {
     assert!(missing.contains("cannot read /not/there: No such file"), "{missing}");
     let unfit = Person { key: ca.person("x").key, ..ca.person("broker") };
     let unfit = refused(&files.who("unfit", &unfit, &[]), &[]);
-    assert!(unfit.ends_with("its certificate belongs to another private key"), "{unfit}");
+    assert!(unfit.ends_with("its certificate does not match its private key"), "{unfit}");
     let empty = refused(&files.who("empty", &ca.person("x"), &[]), &["ssl.client.auth=required"]);
     assert!(empty.contains("empty.truststore cannot be used: it is empty"), "{empty}");
 }
@@ -307,8 +307,8 @@ fn a_renewed_pair_is_taken_when_it_fits() {
         server.0.load().shown.clone()
     };
     let before = look(&old, &old);
-    assert_eq!(look(&old, &new), before, "the certificate comes first");
-    assert_eq!(look(&old, &new), before, "and does not fit");
+    assert_eq!(look(&old, &new), before, "only the certificate has changed");
+    assert_eq!(look(&old, &new), before, "the certificate does not match the key");
     assert_eq!(look(&new, &new), before, "the key may still be being written");
     let after = look(&new, &new);
     assert_ne!(after, before);
@@ -317,12 +317,12 @@ fn a_renewed_pair_is_taken_when_it_fits() {
     other.subject_alt_names.clear();
     let other = ca.sign(&other);
     look(&other, &other);
-    assert_eq!(look(&other, &other), after, "another name needs a word or a restart");
+    assert_eq!(look(&other, &other), after, "a DN change needs ssl.allow.dn.changes or a restart");
     let mut old = params("broker");
     old.not_after = date_time_ymd(2020, 1, 1);
     let old = ca.sign(&old);
     look(&old, &old);
-    assert_eq!(look(&old, &old), after, "nobody would connect to one that has expired");
+    assert_eq!(look(&old, &old), after, "an expired certificate must not be loaded");
 }
 
 /// An operator mends it by a certificate that has other names, or lacks some.
@@ -362,7 +362,7 @@ fn a_certificate_that_is_not_valid_yet_is_taken_when_it_is() {
     let material = material(&settings, &[]).unwrap();
     let shown = material.shown().unwrap();
     let problem = renewal::check_time(&shown, at(1_800_000_000)).unwrap_err();
-    assert!(problem.to_string().contains("is valid from Jan  1 00:00:00 2100"), "{problem}");
+    assert!(problem.to_string().contains("is not valid before Jan  1 00:00:00 2100"), "{problem}");
     assert!(renewal::check_time(&shown, at(4_102_444_801)).is_ok());
     // Until then it is looked at again and again, and said once.
     let mut known =
@@ -404,8 +404,8 @@ fn names_may_change_when_that_is_allowed() {
         let tls = config(&[], more).tls("SSL").unwrap();
         renewal::may_replace(&broker, new, &tls, &[]).err().map(|problem| problem.to_string())
     };
-    assert!(refused(&other, &[]).unwrap().contains("is for CN=other and was for CN=broker"));
-    assert!(refused(&nameless, &[]).unwrap().contains("names localhost no more"));
+    assert!(refused(&other, &[]).unwrap().contains("DN changed from CN=broker to CN=other"));
+    assert!(refused(&nameless, &[]).unwrap().contains("lacks the names localhost"));
     assert_eq!(refused(&other, &["ssl.allow.dn.changes=true"]), None);
     assert_eq!(refused(&nameless, &["ssl.allow.san.changes=true"]), None);
 }
@@ -431,12 +431,12 @@ fn keys_may_stand_in_the_settings() {
     let alone = refused(std::slice::from_ref(key));
     assert!(
         alone.ends_with(
-            "ssl.keystore.key=[hidden]: the certificate to it is missing; give \
-                             ssl.keystore.certificate.chain"
+            "ssl.keystore.key=[hidden]: the certificate for this key is missing; set \
+             ssl.keystore.certificate.chain"
         ),
         "{alone}"
     );
-    assert!(refused(std::slice::from_ref(chain)).ends_with("give ssl.keystore.key"));
+    assert!(refused(std::slice::from_ref(chain)).ends_with("set ssl.keystore.key"));
 }
 
 #[test]
@@ -457,9 +457,9 @@ fn stores_open_with_their_passwords() {
         let open = made(&["ssl.keystore.type=JKS", "ssl.keystore.password=secret"]).unwrap();
         assert!(meet(&ServerTls::new(open), &alice, "localhost").is_ok(), "{algorithm:?}");
         let wrong = made(&["ssl.keystore.password=other"]).unwrap_err().to_string();
-        assert!(
-            wrong.ends_with("broker.jks cannot be used: the password is wrong, or it is damaged")
-        );
+        assert!(wrong.ends_with(
+            "broker.jks cannot be used: the password is wrong, or the store is corrupt"
+        ));
         assert!(made(&[]).unwrap_err().to_string().ends_with("it needs a password"));
     }
 }

@@ -40,7 +40,7 @@ async fn accept(socket: TcpListener, entrance: Arc<Entrance>, broker: Arc<Broker
         match socket.accept().await {
             Ok((stream, peer)) => {
                 if std::mem::take(&mut out_of_descriptors) {
-                    tracing::info!(listener = %name, "Connections are accepted again");
+                    tracing::info!(listener = %name, "Accepting connections again");
                 }
                 match broker.quotas().connections.arrive(peer.ip(), name) {
                     Arrival::Serve => {}
@@ -109,7 +109,7 @@ fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, broker: 
         }
     };
     if let Err(error) = prepare(&stream, &net.settings()) {
-        tracing::debug!(%peer, %error, "Socket options cannot be set");
+        tracing::debug!(%peer, %error, "Failed to set socket options");
     }
     let info = ConnectionInfo::new(net.next_connection_id(), &entrance.info, peer);
     tokio::spawn(run(stream, entrance.clone(), broker.clone(), Arc::new(info), permit));

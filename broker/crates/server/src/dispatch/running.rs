@@ -81,7 +81,7 @@ impl<'a> Running<'a> {
             Err(_) => Err(Fault::Panic { api: self.api.key, version: self.trace.version }),
         };
         let elapsed = self.trace.received.elapsed();
-        tracing::debug!(?elapsed, ok = result.is_ok(), "answered");
+        tracing::debug!(?elapsed, ok = result.is_ok(), "Completed request");
         self.metrics.requests.record(self.api.key, self.trace.version, elapsed);
         Poll::Ready(result)
     }

@@ -234,7 +234,7 @@ async fn who_is_throttled_is_told_and_not_read_from_for_so_long() {
     assert_eq!(client.receive::<metadata::Request>(9).await.throttle_time_ms, 400);
     // It had been sent before the answer came, and is looked at when the time is over.
     let versions = client.receive::<api_versions::Request>(4).await;
-    assert!(begun.elapsed() >= time, "answered after {:?}", begun.elapsed());
+    assert!(begun.elapsed() >= time, "responded after {:?}", begun.elapsed());
     assert_eq!(versions.throttle_time_ms, 0);
     let seen = quota.seen.lock().clone();
     let apis: Vec<_> = seen.iter().map(|(api, client, ..)| (*api, client.as_str())).collect();

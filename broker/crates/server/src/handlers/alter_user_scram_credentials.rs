@@ -18,8 +18,8 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-const NODES_NEED_HIM: &str = "The nodes log in at each other as this user. Give him another \
-     password, or the nodes another user in their settings, before you delete him";
+const NODES_NEED_HIM: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
+     the nodes with another user before deleting it";
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
     let deletions = request.deletions.iter().map(|deletion| &deletion.name);

@@ -59,7 +59,7 @@ fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) ->
 /// About what one config takes while the answer is made. Any name of a group has dozens of them.
 const CONFIG_BYTES: usize = 512;
 
-const TOO_MUCH: &str = "The answer would be too large. Ask for fewer resources at a time.";
+const TOO_MUCH: &str = "The response would be too large. Request fewer resources at a time.";
 
 /// The configs that are asked for; `None`: all.
 type Keys<'a> = Option<HashSet<&'a str>>;

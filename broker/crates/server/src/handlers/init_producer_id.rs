@@ -70,8 +70,8 @@ async fn begin(
     if !(1..=max).contains(&timeout_ms) {
         tracing::warn!(
             client = %context.connection.client_host(), %transactional_id,
-            "A producer is refused: it asks for a transaction timeout of {timeout_ms} ms, and \
-             transaction.max.timeout.ms allows {max}"
+            "Rejected a producer: its transaction timeout of {timeout_ms} ms is outside the range \
+             allowed by transaction.max.timeout.ms ({max})"
         );
         return Err(ErrorCode::InvalidTransactionTimeout);
     }

@@ -17,7 +17,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             let node_id = request.greeting.node_id;
             // Without the port, which is another each time: equal lines become one.
             let host = context.connection.peer.ip();
-            tracing::warn!(%host, node_id, "A node greets in vain: {error}");
+            tracing::warn!(%host, node_id, "Rejected quorum handshake: {error}");
         }
     }
     Response { greeting: greeting::own(identity), ..Default::default() }

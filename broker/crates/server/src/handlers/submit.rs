@@ -78,7 +78,7 @@ pub(super) async fn change_voters(
 
 /// The controller answered another command than it was asked: a bug, not a reason to panic.
 pub(crate) fn unexpected(outcome: &Outcome) -> ApiError {
-    tracing::error!(?outcome, "The controller's outcome does not belong to its command");
+    tracing::error!(?outcome, "The controller returned an outcome that does not match the command");
     ApiError::bare(ErrorCode::UnknownServerError)
 }
 

@@ -142,8 +142,8 @@ impl Transactions {
         let open = self.states.iter().filter(|(_, state)| !ENDED.contains(state));
         open.map(|(id, _)| {
             format!(
-                "the transaction of transactional.id {id} has not ended: start Kafka, let its \
-                 application end it or its time run out, then stop Kafka"
+                "the transaction of transactional.id {id} has not ended: start Kafka, let the \
+                 application complete it or let it time out, then stop Kafka"
             )
         })
     }

@@ -64,8 +64,8 @@ impl Directories {
                 && !matches!(clean_shutdown::read(fs, dir), Ok(Some(_)))
             {
                 found.0.push(format!(
-                    "{} is missing: Kafka did not stop cleanly, and its logs have to be recovered; \
-                     start Kafka and stop it with SIGTERM",
+                    "{} is missing: Kafka did not stop cleanly, and its logs need recovery; start \
+                     Kafka and stop it with SIGTERM",
                     shown(dir, CLEAN_SHUTDOWN_FILE)
                 ));
             }
@@ -104,15 +104,15 @@ fn is_kafkas(fs: &dyn Fs, metadata_dir: &Path, has_run: bool) -> Result<(), Obst
     };
     if exists(METADATA_FOLDER)? {
         return Err(Obstacles::one(format!(
-            "{} is there: Barnabas uses this directory already, start it with barnabas server",
+            "{} exists: Barnabas uses this directory already, start it with barnabas server",
             shown(metadata_dir, METADATA_FOLDER)
         )));
     }
     if has_run && !exists(KAFKA_METADATA_FOLDER)? {
         return Err(Obstacles::one(format!(
-            "{} is not there: this is no data of Kafka in KRaft mode. If metadata.log.dir is set, \
-             give the server.properties instead of the directory; a cluster with ZooKeeper has to be \
-             migrated to KRaft first, with Kafka 3.9",
+            "{} is missing: this is not the data of Kafka in KRaft mode. If metadata.log.dir is \
+             set, pass server.properties instead of the directory. A ZooKeeper cluster must first \
+             be migrated to KRaft with Kafka 3.9",
             shown(metadata_dir, KAFKA_METADATA_FOLDER)
         )));
     }
@@ -123,10 +123,10 @@ fn meta_properties(fs: &dyn Fs, dir: &Path) -> Result<MetaProperties, String> {
     let file = shown(dir, META_PROPERTIES);
     match MetaProperties::read(fs, dir) {
         Ok(Some(meta)) => Ok(meta),
-        Ok(None) => Err(format!("{file} is missing: this is no log directory of Kafka")),
+        Ok(None) => Err(format!("{file} is missing: this is not a Kafka log directory")),
         Err(MetaPropertiesError::UnknownVersion { version: 0 }) => Err(format!(
-            "{file} is of the time of ZooKeeper (version 0): migrate the cluster to KRaft first, with \
-             Kafka 3.9, then upgrade it to Kafka 4"
+            "{file} is from a ZooKeeper cluster (version 0): migrate the cluster to KRaft first, \
+             with Kafka 3.9, then upgrade it to Kafka 4"
         )),
         Err(error) => Err(format!("cannot read {file}: {error}")),
     }
@@ -152,12 +152,12 @@ fn one_node(
         let expected = cluster_id.get_or_insert_with(|| meta.cluster_id.clone());
         if meta.cluster_id != *expected {
             let other = &meta.cluster_id;
-            found.0.push(format!("{file} is of cluster {other}, not of {expected}"));
+            found.0.push(format!("{file} belongs to cluster {other}, expected {expected}"));
         }
         let expected = *node_id.get_or_insert(meta.node_id);
         if meta.node_id != expected {
             let other = meta.node_id;
-            found.0.push(format!("{file} is of node {other}, not of node.id {expected}"));
+            found.0.push(format!("{file} belongs to node {other}, expected node.id {expected}"));
         }
     }
     found.check()?;

@@ -54,8 +54,8 @@ pub(super) fn locate(
         })?;
         for path in survey.moving {
             obstacles.0.push(format!(
-                "{} is on its way to another log directory: let Kafka finish that, or cancel it with \
-                 kafka-reassign-partitions.sh",
+                "{} is being moved to another log directory: let Kafka finish the move, or cancel \
+                 it with kafka-reassign-partitions.sh",
                 path.display()
             ));
         }
@@ -90,7 +90,7 @@ fn directories_missing(directories: &Directories, image: &MetadataImage) -> Vec<
     let sentence = |id| {
         format!(
             "Kafka used a log directory with the directory.id {id} that is not among those given: \
-             give the server.properties that names all of log.dirs"
+             pass the server.properties that lists all of log.dirs"
         )
     };
     missing.map(sentence).collect()
@@ -103,8 +103,7 @@ fn belongs(image: &MetadataImage, folder: &FoundPartition) -> Result<bool, Strin
     match &folder.topic_id {
         Err(error) => Err(format!("cannot read {file}: {error}")),
         Ok(None) => Err(format!(
-            "{file} is missing, so it is not known which topic this is: start Kafka and stop it, \
-             which writes the file"
+            "{file} is missing, so the topic id is unknown: start Kafka and stop it, which writes the file"
         )),
         Ok(Some(id)) => {
             Ok(*id == topic.id && topic.partition(folder.partition.partition).is_some())
@@ -118,8 +117,7 @@ fn places(found: &Found, obstacles: &mut Obstacles) -> HashMap<TopicPartition, U
     for folder in &found.folders {
         if places.insert(folder.partition.clone(), folder.directory).is_some() {
             obstacles.0.push(format!(
-                "{} lies in two log directories, one of them is {}: start Kafka and stop it, which \
-                 settles it",
+                "{} exists in two log directories, one of which is {}: start Kafka and stop it to resolve this",
                 folder.partition,
                 folder.path.display()
             ));
@@ -143,7 +141,7 @@ fn moved(
         let name = TopicPartition::new(topic.name.clone(), partition_id);
         let Some(place) = places.get(&name) else {
             obstacles.0.push(format!(
-                "{name} has no folder in any log directory: bring its directory back, or delete the \
+                "{name} has no folder in any log directory: restore its directory, or delete the \
                  topic with Kafka"
             ));
             continue;
@@ -168,8 +166,8 @@ fn transactions(fs: &dyn Fs, folder: &Folder) -> Vec<String> {
     };
     let sentence = |open: storage::inspect::survey::OpenTransaction| {
         format!(
-            "{partition} has an open transaction of producer {} since offset {}: start Kafka, let its \
-             application end it or its time run out, then stop Kafka",
+            "{partition} has an open transaction of producer {} since offset {}: start Kafka, let \
+             the application complete it or let it time out, then stop Kafka",
             open.producer_id, open.first_offset
         )
     };

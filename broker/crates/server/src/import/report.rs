@@ -77,11 +77,11 @@ impl fmt::Display for Report {
             self.cluster_id, self.node_id, counts.metadata_version, self.end_offset
         )?;
         for (dir, partitions) in &self.dirs {
-            writeln!(f, "  {}: {partitions} partitions, served where they lie", dir.display())?;
+            writeln!(f, "  {}: {partitions} partitions, served in place", dir.display())?;
         }
         writeln!(
             f,
-            "Taken over: {} topics with {} partitions; configs: {} of topics, {} of brokers, {} of \
+            "Imported: {} topics with {} partitions; configs: {} of topics, {} of brokers, {} of \
              others; {} quotas; {} groups; {} transactional ids; producer ids from {}",
             counts.topics,
             counts.partitions,
@@ -100,18 +100,18 @@ impl fmt::Display for Report {
         )?;
         for LoweredFeature { name, level_in_kafka, level } in &self.features_lowered {
             match level {
-                0 => writeln!(f, "Left out, not known here yet: {name} {level_in_kafka}")?,
+                0 => writeln!(f, "Omitted unsupported feature: {name} {level_in_kafka}")?,
                 _ => writeln!(
                     f,
-                    "Lowered to what works here: {name} from {level_in_kafka} to {level}"
+                    "Lowered to the supported level: {name} from {level_in_kafka} to {level}"
                 )?,
             }
         }
         for path in &self.strays {
-            writeln!(f, "Left alone, no topic knows of it: {}", path.display())?;
+            writeln!(f, "Ignored folder that belongs to no topic: {}", path.display())?;
         }
         for snapshot in &self.passed_over {
-            writeln!(f, "Passed over, the log says the same: {snapshot}")?;
+            writeln!(f, "Skipped incomplete snapshot, which the log covers: {snapshot}")?;
         }
         Ok(())
     }

@@ -29,8 +29,8 @@ const SUFFIXES: [&str; 2] = [".log", ".checkpoint"];
 #[derive(Debug, thiserror::Error)]
 pub enum WitnessError {
     #[error(
-        "Kafka has run on {} since Barnabas took it over, so what Barnabas knows is out of date: \
-         delete {} and import again, or go on with Kafka", .0.display(),
+        "Kafka has run on {} since the import, so the Barnabas metadata is stale: delete {} and \
+         import again, or keep using Kafka", .0.display(),
         .0.join(METADATA_FOLDER).display()
     )]
     KafkaHasRun(PathBuf),

@@ -8,27 +8,27 @@ pub fn collect(status: &CleanerStatus, out: &mut Exposition) {
     for (name, help, value) in [
         (
             "kafka_log_logcleanermanager_max_dirty_percent",
-            "Dirty share of the dirtiest compacted log, in percent.",
+            "Highest dirty ratio of any compacted log, in percent.",
             status.max_dirty_percent,
         ),
         (
             "kafka_log_logcleanermanager_time_since_last_run_ms",
-            "Since a cleaner looked for something to clean.",
+            "Time since a cleaner thread last checked for work, in milliseconds.",
             status.time_since_last_run_ms,
         ),
         (
             "kafka_log_logcleaner_cleaner_recopy_percent",
-            "What was left of the logs that were cleaned last, in percent.",
+            "Share of the data that the last cleaning retained, in percent.",
             status.recopy_percent,
         ),
         (
             "kafka_log_logcleaner_max_clean_time_secs",
-            "How long the last cleaning took.",
+            "Duration of the last cleaning, in seconds.",
             status.max_clean_time_secs,
         ),
         (
             "kafka_log_logcleaner_max_compaction_delay_secs",
-            "For how long max.compaction.lag.ms was exceeded.",
+            "Time by which max.compaction.lag.ms was exceeded, in seconds.",
             status.max_compaction_delay_secs,
         ),
         (
@@ -41,13 +41,13 @@ pub fn collect(status: &CleanerStatus, out: &mut Exposition) {
     }
     let dead = status.dead_threads as f64;
     out.gauge("kafka_log_logcleaner_deadthreadcount", "Cleaner threads that have died.", &[], dead);
-    let help = "Partitions whose cleaning has failed: they are not compacted.";
+    let help = "Partitions that are not compacted because their cleaning failed.";
     for (dir, partitions, _) in &status.uncleanable {
         let labels = [("logDirectory", &*dir.to_string_lossy())];
         let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
         out.gauge(name, help, &labels, *partitions as f64);
     }
-    let help = "Bytes of these partitions that should be compacted.";
+    let help = "Bytes awaiting compaction in uncleanable partitions.";
     for (dir, _, bytes) in &status.uncleanable {
         let labels = [("logDirectory", &*dir.to_string_lossy())];
         out.gauge("kafka_log_logcleanermanager_uncleanable_bytes", help, &labels, *bytes as f64);

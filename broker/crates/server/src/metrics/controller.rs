@@ -49,22 +49,22 @@ impl ControllerGauges {
             ),
             (
                 "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-                "Partitions that their first replica does not lead.",
+                "Partitions that are not led by their preferred replica.",
                 self.preferred_replica_imbalance as f64,
             ),
             (
                 "kafka_controller_kafkacontroller_activebrokercount",
-                "Brokers that serve.",
+                "Unfenced brokers.",
                 self.active_brokers as f64,
             ),
             (
                 "kafka_controller_kafkacontroller_fencedbrokercount",
-                "Brokers that do not serve.",
+                "Fenced brokers.",
                 self.fenced_brokers as f64,
             ),
             (
                 "kafka_controller_kafkacontroller_lastappliedrecordoffset",
-                "The last metadata record that is in force.",
+                "Offset of the last applied metadata record.",
                 self.last_applied_offset as f64,
             ),
         ] {
@@ -87,7 +87,7 @@ impl RaftGauges {
         for (name, help, value) in [
             (
                 "kafka_server_raftmetrics_current_leader",
-                "The active controller; -1: none.",
+                "Node id of the active controller, or -1.",
                 f64::from(self.leader),
             ),
             (
@@ -97,7 +97,7 @@ impl RaftGauges {
             ),
             (
                 "kafka_server_raftmetrics_high_watermark",
-                "The end of the metadata that most voters have.",
+                "High watermark of the metadata log.",
                 self.high_watermark as f64,
             ),
         ] {

@@ -105,14 +105,18 @@ impl PartitionGauges<'_> {
             ),
             ("kafka_cluster_partition_insyncreplicascount", "Replicas in sync.", in_sync),
             ("kafka_cluster_partition_replicascount", "Replicas.", replicas),
-            ("kafka_topic_partition_current_offset", "Where consumers can read to.", end),
+            ("kafka_topic_partition_current_offset", "High watermark.", end),
             ("kafka_topic_partition_oldest_offset", "First offset that can be read.", start),
             ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", in_sync),
             ("kafka_topic_partition_replicas", "Replicas.", replicas),
-            ("kafka_topic_partition_leader", "The leader; -1: none.", f64::from(self.leader)),
+            (
+                "kafka_topic_partition_leader",
+                "Broker id of the leader, or -1.",
+                f64::from(self.leader),
+            ),
             (
                 "kafka_topic_partition_leader_is_preferred",
-                "1 if the first replica leads.",
+                "1 if the preferred replica is the leader.",
                 flag(self.leader == self.preferred_leader),
             ),
             (
@@ -140,14 +144,18 @@ pub fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32,
         let labels = [("id", &*id.to_string()), ("address", address)];
         out.gauge("kafka_broker_info", "1 for each broker.", &labels, 1.0);
     }
-    out.gauge("kafka_brokers", "Brokers there are.", &[], count);
+    out.gauge("kafka_brokers", "Number of brokers.", &[], count);
 }
 
 impl ReplicaManagerGauges {
     pub fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             ("kafka_server_replicamanager_partitioncount", "Partitions hosted.", self.partitions),
-            ("kafka_server_replicamanager_leadercount", "Partitions led.", self.leaders),
+            (
+                "kafka_server_replicamanager_leadercount",
+                "Partitions that this broker leads.",
+                self.leaders,
+            ),
             (
                 "kafka_server_replicamanager_offlinereplicacount",
                 "Partitions on failed log directories.",
@@ -155,32 +163,32 @@ impl ReplicaManagerGauges {
             ),
             (
                 "kafka_server_replicamanager_underreplicatedpartitions",
-                "Partitions led with a replica that is not in sync.",
+                "Leader partitions with an out-of-sync replica.",
                 self.under_replicated,
             ),
             (
                 "kafka_server_replicamanager_underminisrpartitioncount",
-                "Partitions led with too few replicas in sync for acks=all.",
+                "Leader partitions below min.insync.replicas.",
                 self.under_min_isr,
             ),
             (
                 "kafka_server_replicamanager_atminisrpartitioncount",
-                "Partitions led with just enough replicas in sync for acks=all.",
+                "Leader partitions at exactly min.insync.replicas.",
                 self.at_min_isr,
             ),
             (
                 "kafka_server_replicamanager_reassigningpartitions",
-                "Partitions led that are moving to other brokers.",
+                "Leader partitions that are being reassigned.",
                 self.reassigning,
             ),
             (
                 "kafka_server_replicamanager_partitionswithlatetransactionscount",
-                "Partitions led with a transaction that should have ended long ago.",
+                "Leader partitions with a transaction that should have ended long ago.",
                 self.late_transactions,
             ),
             (
                 "kafka_server_replicamanager_produceridcount",
-                "Producers whose state is kept.",
+                "Producer ids with stored state.",
                 self.producer_ids,
             ),
             (
@@ -195,7 +203,7 @@ impl ReplicaManagerGauges {
             ),
             (
                 "barnabas_log_damaged_files",
-                "Files of sealed segments that the scrub found damaged.",
+                "Files of sealed segments that the scrub found to be corrupt.",
                 self.damaged_files,
             ),
         ] {
@@ -203,7 +211,7 @@ impl ReplicaManagerGauges {
         }
         out.gauge(
             "kafka_server_replicafetchermanager_maxlag",
-            "Committed records that a replica here lacks, of the one that is furthest behind.",
+            "Largest lag of any follower replica on this broker, in committed records.",
             &[("clientId", "Replica")],
             self.max_lag as f64,
         );
@@ -213,8 +221,8 @@ impl ReplicaManagerGauges {
 /// How often the ISRs of partitions that are led here have changed.
 pub fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
     for (name, help, value) in [
-        ("kafka_server_replicamanager_isrshrinks_total", "Replicas left an ISR.", shrinks),
-        ("kafka_server_replicamanager_isrexpands_total", "Replicas joined an ISR.", expands),
+        ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks.", shrinks),
+        ("kafka_server_replicamanager_isrexpands_total", "ISR expansions.", expands),
     ] {
         out.counter(name, help, &[], value);
     }
@@ -245,7 +253,7 @@ impl GroupOffset<'_> {
         let name = "kafka_consumergroup_current_offset";
         out.gauge(name, "Offset that the group committed.", &labels, committed);
         if let Some(lag) = self.lag {
-            let help = "Records after the committed offset that may be read: none behind an open transaction.";
+            let help = "Readable records after the committed offset. Records behind an open transaction do not count.";
             out.gauge("kafka_consumergroup_lag", help, &labels, lag as f64);
         }
     }
@@ -260,13 +268,13 @@ pub fn group_members(out: &mut Exposition, group: &str, members: usize) {
 /// The lag of a group in a topic, over all partitions.
 pub fn group_lag_sum(out: &mut Exposition, group: &str, topic: &str, lag: i64) {
     let labels = [("consumergroup", group), ("topic", topic)];
-    let help = "Records after the committed offsets that may be read, over all partitions.";
+    let help = "Readable records after the committed offsets, summed over all partitions.";
     out.gauge("kafka_consumergroup_lag_sum", help, &labels, lag as f64);
 }
 
 /// How many transactional ids have a transaction in a state (`Ongoing`, `CompleteCommit`, ...).
 pub fn transactional_ids(out: &mut Exposition, state: &str, count: usize) {
-    let help = "Transactional ids coordinated here by the state of their transaction.";
+    let help = "Transactional ids that this broker coordinates, by transaction state.";
     out.gauge("barnabas_transactional_ids", help, &[("state", state)], count as f64);
 }
 

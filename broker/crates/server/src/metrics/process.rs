@@ -10,7 +10,7 @@ pub(super) fn collect(out: &mut Exposition) {
         out.amount("process_cpu_seconds_total", help, &[], seconds);
     }
     if let Some(bytes) = resident_bytes() {
-        let help = "Memory in RAM.";
+        let help = "Resident memory in bytes.";
         out.gauge("process_resident_memory_bytes", help, &[], bytes);
     }
     if let Ok(entries) = fs::read_dir("/proc/self/fd") {
@@ -19,7 +19,7 @@ pub(super) fn collect(out: &mut Exposition) {
     }
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     let limit = limit.map_or(f64::INFINITY, |limit| limit as f64);
-    out.gauge("process_max_fds", "Most file descriptors that may be open.", &[], limit);
+    out.gauge("process_max_fds", "Maximum number of open file descriptors.", &[], limit);
     out.gauge(
         "barnabas_build_info",
         "1, with the version as a label.",

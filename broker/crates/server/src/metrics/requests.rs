@@ -137,7 +137,7 @@ impl ApiMetrics {
         for (version, count) in counted(&self.requests) {
             out.counter(
                 "kafka_network_requestmetrics_requests_total",
-                "Requests that were answered.",
+                "Completed requests.",
                 &[("request", request), ("version", &version.to_string())],
                 count,
             );
@@ -146,7 +146,7 @@ impl ApiMetrics {
             let code = i16::try_from(place).ok().and_then(ErrorCode::from_code);
             out.counter(
                 "kafka_network_requestmetrics_errors_total",
-                "Error codes in answers.",
+                "Error codes in responses.",
                 &[
                     ("request", request),
                     ("error", code.map_or("UNKNOWN_SERVER_ERROR", ErrorCode::name)),
@@ -159,7 +159,7 @@ impl ApiMetrics {
         let quantiles = QUANTILES.map(|(name, q)| (name, recent.quantile_us(q) as f64 / 1e3));
         out.summary(
             "kafka_network_requestmetrics_totaltimems",
-            "Time from a request having been read to its answer, in milliseconds.",
+            "Time from reading a request to its response, in milliseconds.",
             &[("request", request)],
             &quantiles,
             counts.sum_us as f64 / 1e3,
@@ -170,7 +170,7 @@ impl ApiMetrics {
         buckets.push(("+Inf", counts.total()));
         out.histogram(
             "barnabas_request_duration_seconds",
-            "Time from a request having been read to its answer.",
+            "Time from reading a request to its response.",
             &[("request", request)],
             &buckets,
             counts.sum_us as f64 / 1e6,

@@ -39,7 +39,7 @@ impl ShareMetrics {
             ("Renew", &self.renewed),
         ] {
             let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-            let help = "Records of which members of share groups have said this.";
+            let help = "Records acknowledged by share group members, by acknowledgement type.";
             out.counter(name, help, &[("ackType", said)], counter.load(Relaxed));
         }
     }
@@ -47,7 +47,7 @@ impl ShareMetrics {
 
 /// How many members of share groups fetch here.
 pub fn sessions(out: &mut Exposition, sessions: usize) {
-    let help = "Members of share groups that fetch from this node.";
+    let help = "Share sessions on this node.";
     out.gauge("kafka_server_sharesessioncache_sharesessionscount", help, &[], sessions as f64);
 }
 

@@ -104,12 +104,12 @@ impl TopicCounters {
             ),
             (
                 "kafka_server_brokertopicmetrics_totalproducerequests_total",
-                "Batches produced, whether they were accepted or not.",
+                "Batches produced, including rejected ones.",
                 &self.produce_requests,
             ),
             (
                 "kafka_server_brokertopicmetrics_totalfetchrequests_total",
-                "Partitions fetched, whether it worked or not.",
+                "Partition fetches, including failed ones.",
                 &self.fetch_requests,
             ),
             (

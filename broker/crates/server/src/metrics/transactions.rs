@@ -32,9 +32,8 @@ impl TransactionMetrics {
             self.stale_markers.load(Relaxed),
         );
         for (result, counter) in [("commit", &self.committed), ("abort", &self.aborted)] {
-            let help = "Transactions of which all partitions have been told how they ended, aborted ones by \
-                        their producer or their timeout. A coordinator that has just taken over tells the \
-                        last ones again, and counts them again.";
+            let help = "Transactions whose markers have all been written. Aborts include timeouts. A new \
+                 coordinator resends the latest markers and counts those transactions again.";
             let labels = [("result", result)];
             out.counter("barnabas_transactions_total", help, &labels, counter.load(Relaxed));
         }

@@ -28,7 +28,7 @@ pub fn raise_open_files() -> Option<u64> {
         let before = limit.current;
         limit.current = limit.maximum;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
-            tracing::warn!(limit = before, %error, "The limit of open files cannot be raised");
+            tracing::warn!(limit = before, %error, "Failed to raise the open file limit");
             return before;
         }
     }

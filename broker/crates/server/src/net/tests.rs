@@ -162,7 +162,7 @@ async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
             break false;
         }
     };
-    assert!(stopped, "{sent} requests were taken without an answer being read");
+    assert!(stopped, "the broker read {sent} requests although no response was read");
     // One request may have been cut: it is finished while the answers are read.
     let (mut reader, mut writer) = stream.into_split();
     let rest = tokio::spawn(async move {
@@ -216,7 +216,7 @@ async fn idle_connections_are_closed_and_too_many_refused() {
         answer(stream).await.unwrap();
     }
     let mut third = TcpStream::connect(node.address()).await.unwrap();
-    assert!(is_closed(&mut third).await, "two are there already");
+    assert!(is_closed(&mut third).await, "the address already has two connections");
     assert!(is_closed(&mut first).await && is_closed(&mut second).await, "they were idle");
     node.stop().await;
 }
@@ -247,7 +247,7 @@ async fn a_request_that_waits_for_others_ends_when_its_client_closes() {
         stream.write_all(behind).await.unwrap();
         stream.shutdown().await.unwrap();
         let closed = tokio::time::timeout(Duration::from_secs(60), is_closed(&mut stream)).await;
-        assert!(closed.unwrap(), "{} bytes behind it", behind.len());
+        assert!(closed.unwrap(), "{} trailing bytes", behind.len());
     }
     node.stop().await;
 }
@@ -285,7 +285,7 @@ async fn a_request_that_trickles_in_is_given_its_time_once() {
     }
     tokio::time::resume();
     let closed = tokio::time::timeout(Duration::from_secs(5), is_closed(&mut stream)).await;
-    assert!(closed.unwrap(), "it was closed long ago");
+    assert!(closed.unwrap(), "the connection must already be closed");
     node.stop().await;
 }
 

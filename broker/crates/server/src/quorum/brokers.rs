@@ -32,7 +32,8 @@ pub struct ToBrokers {
 pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers, peers: PeerConfig) {
     if to_brokers.protocol.has_sasl() && to_brokers.security.sasl.load().is_none() {
         let listener = to_brokers.listener;
-        tracing::info!(%listener, "This controller has no login for the brokers' listener: that a broker has ended it hears by its session alone");
+        tracing::info!(%listener, "This controller has no SASL credentials for the inter-broker listener, so it detects \
+             failed brokers only by their session timeout");
         return;
     }
     let mut watched: BTreeMap<i32, Watched> = BTreeMap::new();
@@ -128,7 +129,9 @@ impl Handshake for ForBroker {
         let answer: Response = broker_client::decode::<Request>(NAMES_NODE_SINCE, answer)
             .map_err(|e| e.to_string())?;
         let is_it = answer.error_code == i16::from(ErrorCode::None);
-        is_it.then_some(()).ok_or_else(|| format!("another node than broker {} answers", self.0))
+        is_it
+            .then_some(())
+            .ok_or_else(|| format!("the node at this address is not broker {}", self.0))
     }
 }
 

@@ -116,12 +116,12 @@ async fn answer_greetings(
                     answering.spawn(async move {
                         let answered = answer_on(stream, &entrance, &identity, &*authorizer);
                         if let Err(error) = answered.await {
-                            tracing::debug!("A greeting cannot be answered: {error}");
+                            tracing::debug!("Failed to respond to a quorum handshake: {error}");
                         }
                     });
                 }
                 Err(error) => {
-                    tracing::debug!("No connection is accepted: {error}");
+                    tracing::debug!("Failed to accept a connection: {error}");
                     sleep(INTERVAL).await;
                 }
             },

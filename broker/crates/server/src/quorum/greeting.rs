@@ -27,17 +27,17 @@ pub const UNKNOWN_NODE: i32 = -1;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GreetingError {
     #[error(
-        "it is of another release: it speaks the versions {min} to {max} of the quorum's protocol, \
-         and this node {} to {}", VERSIONS.start(), VERSIONS.end()
+        "it runs an incompatible release: it supports quorum protocol versions {min} to {max}, \
+         and this node supports {} to {}", VERSIONS.start(), VERSIONS.end()
     )]
     Version { min: i16, max: i16 },
-    #[error("node {found} answers there instead of node {expected}")]
+    #[error("expected node {expected} at this address, but found node {found}")]
     OtherNode { found: i32, expected: i32 },
-    #[error("it belongs to another cluster, {theirs}; this node is of {ours}")]
+    #[error("it belongs to another cluster, {theirs}; this node belongs to {ours}")]
     OtherCluster { theirs: Arc<str>, ours: Arc<str> },
     #[error(
-        "it does not take this node for one of the cluster's: what the nodes log in as belongs into \
-         super.users of each"
+        "it denied this node the ClusterAction permission: add the principal of every node to \
+         super.users on all nodes"
     )]
     Denied,
 }
@@ -183,7 +183,7 @@ mod tests {
         unlisted.hear_of(voter(4), [(4, here(2)), (5, here(9))]);
         other.hear_of(voter(3), [(4, here(1)), (5, here(5))]);
         learn_addresses(&own(&unlisted), &other);
-        assert_eq!(other.address_of(4), Some(here(2)), "it knows best");
+        assert_eq!(other.address_of(4), Some(here(2)), "a node's own address takes precedence");
         assert_eq!(other.address_of(5), Some(here(5)));
     }
 
@@ -198,7 +198,7 @@ mod tests {
         }
         assert_eq!(own(&identity).controllers.len(), 64);
         identity.hear_of(me, [(1, here(2))]);
-        assert_eq!(identity.address_of(1), Some(here(2)), "who is known may move");
+        assert_eq!(identity.address_of(1), Some(here(2)), "a known node can change its address");
     }
 
     /// It has joined a cluster and was not filled yet.

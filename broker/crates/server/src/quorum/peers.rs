@@ -195,7 +195,7 @@ impl Peers for QuorumPeers {
         };
         // Raft says everything again. The answer says no more than that it has arrived.
         if let Err(error) = peer.messages.start(0, &request) {
-            tracing::debug!(node_id, %error, "Messages of the quorum are dropped");
+            tracing::debug!(node_id, %error, "Dropped raft messages for a peer");
         }
     }
 

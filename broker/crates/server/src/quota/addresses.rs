@@ -48,7 +48,9 @@ impl Addresses {
         let looking_up = move || addresses.look_up(resolve);
         if let Err(error) = thread::Builder::new().name("quota-hosts".into()).spawn(looking_up) {
             self.hosts.lock().is_looking_up = false;
-            tracing::warn!("The connection quotas of new hosts are not in force: {error}");
+            tracing::warn!(
+                "Failed to start resolving hostnames, so their connection quotas are not enforced: {error}"
+            );
         }
     }
 
@@ -112,9 +114,12 @@ impl Addresses {
                 Ok(_) => {}
                 Err(error) => {
                     let is_known = hosts.known.contains_key(&host);
-                    let holds =
-                        if is_known { "holds for its former addresses" } else { "is not in force" };
-                    tracing::warn!(%host, "The connection quota of this host {holds}: {error}");
+                    let holds = if is_known {
+                        "applies to its previous addresses"
+                    } else {
+                        "is not enforced"
+                    };
+                    tracing::warn!(%host, "Failed to resolve the host, so its connection quota {holds}: {error}");
                 }
             }
         }
@@ -151,7 +156,7 @@ mod tests {
         let quotas =
             |limit| image(&[(&[(IP, "a.host")], key, limit), (&[(IP, "10.0.0.3")], key, 3.0)]);
         let limits = || [first, second, literal].map(|address| addresses.limit(address));
-        assert!(addresses.take_over(&quotas(1.0)), "nobody looks up the host");
+        assert!(addresses.take_over(&quotas(1.0)), "the host must be resolved");
         // What needs no name server is in force at once.
         assert_eq!(limits(), [None, None, Some(3.0)]);
         // Somebody is at it already.

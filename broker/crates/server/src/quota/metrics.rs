@@ -9,20 +9,20 @@ use crate::quota::Quotas;
 /// Names and descriptions of one kind of use: how fast it goes, and the time that is waited for it.
 type Names = [(&'static str, &'static str); 2];
 
-const THROTTLED: &str = "Milliseconds for which clients were throttled lately, on average.";
+const THROTTLED: &str = "Average recent throttle time in milliseconds.";
 
 const PRODUCED: Names = [
-    ("kafka_server_produce_byte_rate", "Bytes a second that are produced."),
+    ("kafka_server_produce_byte_rate", "Bytes produced per second."),
     ("kafka_server_produce_throttle_time", THROTTLED),
 ];
 
 const FETCHED: Names = [
-    ("kafka_server_fetch_byte_rate", "Bytes a second that are fetched."),
+    ("kafka_server_fetch_byte_rate", "Bytes fetched per second."),
     ("kafka_server_fetch_throttle_time", THROTTLED),
 ];
 
 const REQUESTS: Names = [
-    ("kafka_server_request_request_time", "Percent of one processor that requests take."),
+    ("kafka_server_request_request_time", "Request processing time, in percent of one CPU."),
     ("kafka_server_request_throttle_time", THROTTLED),
 ];
 
@@ -43,7 +43,7 @@ pub fn collect(quotas: &Quotas, out: &mut Exposition) {
     }
     let (name, help) = (
         "kafka_server_socket_server_metrics_connection_accept_rate",
-        "Connections a second: to a listener, and from an address that has a quota.",
+        "Connections accepted per second, by listener and by IP address with a quota.",
     );
     for metered in quotas.connections.listeners() {
         out.gauge(name, help, &[("listener", &*metered.share)], metered.per_second);

@@ -122,16 +122,16 @@ impl Images<'_> {
         let end = partition.log().map_or(-1, |log| log.log_end_offset());
         let partition = partition.topic_partition();
         let (level, what) = if now.leader == NO_LEADER {
-            (Level::WARN, format!("Nobody leads: {cause}"))
+            (Level::WARN, format!("Partition has no leader: {cause}"))
         } else if now.leader != node_id {
-            tracing::debug!(%partition, epoch, end, ?isr, "Broker {} leads: {cause}", now.leader);
+            tracing::debug!(%partition, epoch, end, ?isr, "Broker {} is now the leader: {cause}", now.leader);
             return None;
         } else if is_unclean {
             let what = "Unclean leader election: this broker is now the leader, but no available replica was \
                         known to have all acknowledged records, so some may be lost";
             (Level::ERROR, what.to_owned())
         } else {
-            (Level::INFO, format!("This broker leads: {cause}"))
+            (Level::INFO, format!("This broker is now the leader: {cause}"))
         };
         let (alone, partition) = (what.clone(), partition.clone());
         Some(Change { level, what, alone, partition, state: Some(State { epoch, end, isr }) })
@@ -149,7 +149,7 @@ impl Images<'_> {
         };
         Change {
             level: Level::INFO,
-            what: format!("The ISR has changed: {}", causes.join(", ")),
+            what: format!("ISR changed: {}", causes.join(", ")),
             alone: format!("ISR {now:?}, was {before:?}: {}", details.join(", ")),
             partition: partition.topic_partition().clone(),
             state: None,
@@ -167,7 +167,7 @@ impl Images<'_> {
             Some(format!("broker {id} {happened}"))
         });
         let causes: Vec<String> = causes.collect();
-        if causes.is_empty() { vec!["the controller decided so".to_owned()] } else { causes }
+        if causes.is_empty() { vec!["changed by the controller".to_owned()] } else { causes }
     }
 }
 
@@ -182,9 +182,9 @@ impl fmt::Display for Happened {
         f.write_str(match self {
             Self::IsUnregistered => "was unregistered",
             Self::HasRestarted => "has restarted",
-            Self::IsFenced => "does not answer the controller",
-            Self::ShutsDown => "shuts down",
-            Self::IsNoReplica => "has no replica any more",
+            Self::IsFenced => "was fenced",
+            Self::ShutsDown => "is shutting down",
+            Self::IsNoReplica => "is no longer a replica",
             Self::LostDirectory => "has lost a log directory",
         })
     }
@@ -194,13 +194,13 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Happened(id, happened) => write!(f, "broker {id} {happened}"),
-            Self::IsBack => f.write_str("a replica is back that may lead, before there was none"),
+            Self::IsBack => f.write_str("an eligible replica became available"),
             Self::IsPreferred(id) => {
-                write!(f, "it is the preferred leader, before it was broker {id}")
+                write!(f, "preferred leader election, the previous leader was broker {id}")
             }
-            Self::Elected(id) => write!(f, "it was elected, before it was broker {id}"),
-            Self::IsMoved => f.write_str("as before, and the replicas are others"),
-            Self::NewEpoch => f.write_str("as before, in a new epoch"),
+            Self::Elected(id) => write!(f, "leader election, the previous leader was broker {id}"),
+            Self::IsMoved => f.write_str("same leader, new replica set"),
+            Self::NewEpoch => f.write_str("same leader, new epoch"),
         }
     }
 }

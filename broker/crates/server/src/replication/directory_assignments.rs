@@ -69,16 +69,16 @@ impl DirectoryAssignments {
             };
             match controller.submit(command).await {
                 Ok(Outcome::AssignReplicasToDirs(Ok(()))) => {
-                    tracing::debug!(count, "The controller knows the directories of new replicas");
+                    tracing::debug!(count, "Reported replica directories to the controller");
                 }
                 Ok(outcome) => tracing::error!(
                     count,
                     ?outcome,
-                    "The controller does not take the directories of replicas"
+                    "The controller rejected the replica directory assignments"
                 ),
                 Err(ControllerError::Stopped(_)) => return,
                 Err(error) => {
-                    tracing::warn!(count, %error, "The directories of replicas are not recorded yet");
+                    tracing::warn!(count, %error, "Failed to report replica directories; retrying");
                     self.pending.lock().splice(..0, replicas);
                     tokio::time::sleep(RETRY).await;
                 }

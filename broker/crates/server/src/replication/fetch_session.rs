@@ -389,7 +389,7 @@ mod tests {
         let mut found: Vec<_> =
             session.entries().map(|e| (e.key.partition, e.wanted.fetch_offset)).collect();
         assert_eq!(found.len(), 3);
-        assert_eq!(found[0].0, 1, "the one behind the served one comes first");
+        assert_eq!(found[0].0, 1, "the partition after the served one comes first");
         found.sort_unstable();
         assert_eq!(found, [(1, 77), (2, 2), (3, 3)]);
     }
@@ -434,9 +434,13 @@ mod tests {
         let cache = cache(2);
         let small = cache.create(consumer(), session(1), 0);
         let large = cache.create(consumer(), session(5), 10_000);
-        assert_eq!(cache.create(consumer(), session(3), 20_000), 0, "nobody is old enough");
+        assert_eq!(
+            cache.create(consumer(), session(3), 20_000),
+            0,
+            "no session is old enough to be evicted"
+        );
         let third = cache.create(consumer(), session(7), 120_001);
-        assert_ne!(third, 0, "the small one has been idle for long");
+        assert_ne!(third, 0, "the small session is idle and can be evicted");
         assert!(cache.take(consumer(), (small, 1), false, 0).is_err());
 
         let used = cache.take(consumer(), (large, 1), false, 0).unwrap();

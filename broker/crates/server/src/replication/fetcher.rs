@@ -187,7 +187,10 @@ async fn go_on_after_panics<F: Future<Output = ()> + Send + 'static>(
         match watchdog::spawn(work()).await {
             Ok(None) => tracing::debug!(?source, "Restarting a fetcher that a hung disk blocks"),
             Err(error) if error.is_panic() => {
-                tracing::error!(?source, "A panic in a fetcher, which begins anew: {error}");
+                tracing::error!(
+                    ?source,
+                    "A replica fetcher panicked and is being restarted: {error}"
+                );
             }
             Ok(Some(())) | Err(_) => return,
         }
@@ -213,7 +216,10 @@ mod tests {
             keys.map(|key| Lane::of(key, is_in_sync, count)).collect::<HashSet<_>>()
         };
         assert_eq!([1, 3].map(|count| lanes(true, count).len()), [1, 3]);
-        assert!(lanes(true, 3).is_disjoint(&lanes(false, 3)), "none waits for one that catches up");
+        assert!(
+            lanes(true, 3).is_disjoint(&lanes(false, 3)),
+            "in-sync and catch-up replicas use different lanes"
+        );
     }
 
     #[tokio::test]

@@ -63,7 +63,9 @@ impl ReplicaManager {
         }
         let leaving = Leaving { partitions, woken };
         if timeout(CATCH_UP_MAX, leaving.all(Partition::is_committed)).await.is_err() {
-            tracing::warn!("In-sync replicas lack some of the newest records of this broker");
+            tracing::warn!(
+                "Timed out waiting for in-sync replicas to catch up before controlled shutdown"
+            );
         }
         leaving
     }

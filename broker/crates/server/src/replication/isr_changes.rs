@@ -113,11 +113,11 @@ fn answers(outcome: Result<Outcome, ControllerError>) -> Option<Vec<Answer>> {
             Some(results.into_iter().map(|one| answer(one.result)).collect())
         }
         Ok(outcome) => {
-            tracing::warn!(?outcome, "The controller takes no ISR changes of this broker now");
+            tracing::warn!(?outcome, "The controller rejected this broker's ISR changes");
             None
         }
         Err(error) => {
-            tracing::warn!(%error, "ISR changes do not reach the controller");
+            tracing::warn!(%error, "Failed to send ISR changes to the controller");
             None
         }
     }

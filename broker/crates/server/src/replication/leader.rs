@@ -166,7 +166,7 @@ pub enum Answer {
 pub enum FetchRefused {
     #[error("the broker has no replica of this partition")]
     NotAReplica,
-    #[error("the broker has registered anew since")]
+    #[error("the broker epoch is stale")]
     OldBrokerEpoch,
 }
 

@@ -52,13 +52,13 @@ struct Followed {
 pub enum NotCommitted {
     #[error(transparent)]
     NotDurable(#[from] NotDurable),
-    #[error("the in-sync replicas did not all take it in time")]
+    #[error("timed out waiting for the in-sync replicas")]
     TimedOut,
     /// Followers have left the ISR meanwhile.
-    #[error("it was written to fewer in-sync replicas than required")]
+    #[error("the records were written to fewer in-sync replicas than required")]
     TooFewInSync,
     /// Who would have told has panicked: a defect.
-    #[error("nobody knows whether the records are committed")]
+    #[error("it is unknown whether the records were committed")]
     Unanswered,
 }
 

@@ -272,7 +272,7 @@ impl ReplicaManager {
             tokio::time::sleep(WATCH_INTERVAL).await;
             let topics = self.topics.load_full();
             for partition in topics.partitions().filter(|one| one.has_followers()) {
-                let what = format_args!("watching who follows {}", partition.topic_partition());
+                let what = format_args!("checking the ISR of {}", partition.topic_partition());
                 attempt(what, || partition.look_at_followers());
             }
         }
@@ -341,7 +341,7 @@ impl ReplicaManager {
                 let before = delta.previous.topics.by_id(id).and_then(|old| old.partition(*number));
                 let previous = before.and_then(|old| old.directory(self.shared.node_id));
                 let place = Place { is_start, unassigned, previous };
-                attempt(format_args!("following {}-{number}", topic.name), || {
+                attempt(format_args!("updating replica {}-{number}", topic.name), || {
                     self.update(&mut replicas, topic, *number, &config, place, &mut changes);
                 });
             }
@@ -356,7 +356,7 @@ impl ReplicaManager {
         let unclean = images.say(self.shared.node_id, &changes.here, &changes.isr);
         self.shared.isr_counters.unclean_elections.fetch_add(unclean, Ordering::Relaxed);
         for partition in &changes.left {
-            let what = format_args!("leaving {}", partition.topic_partition());
+            let what = format_args!("removing replica {}", partition.topic_partition());
             attempt(what, || self.leave(partition, now_ms));
         }
         self.generation.fetch_add(1, Ordering::AcqRel);
@@ -525,7 +525,9 @@ impl ReplicaManager {
                         %partition, %found, kept = ?path,
                         "The folder belonged to an unknown topic of the same name and was set aside"
                     ),
-                    Err(error) => tracing::error!(%partition, %error, "Folder cannot be set aside"),
+                    Err(error) => {
+                        tracing::error!(%partition, %error, "Failed to set the folder aside")
+                    }
                 }
                 create()
             }
@@ -552,7 +554,7 @@ fn report_missing(missing: &Missing) {
                 partitions = count,
                 example,
                 "Partitions without a log are offline: a log directory is missing or new, and \
-                 their records may lie in the one that was there before"
+                 their records may be in the previous directory"
             );
         } else {
             tracing::error!(

@@ -153,7 +153,7 @@ async fn acks_all_waits_for_the_follower() {
     while fetched.records.as_ref().is_none_or(|records| records.is_empty()) {
         fetched = scene.fetch(follower, 0).await;
     }
-    assert_eq!(fetched.high_watermark, 0, "the follower has not said that it has it");
+    assert_eq!(fetched.high_watermark, 0, "the follower has not confirmed the record");
     let seen = scene.fetch((-1, -1), 0).await;
     assert_eq!(seen.records.map(|records| records.len()), Some(0));
     // Who is no registered broker cannot say it either.
@@ -274,7 +274,7 @@ async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
     };
     assert!(served().await && served().await && may_fetch());
     throttle("*").await;
-    assert!(served().await, "there is no debt yet");
+    assert!(served().await, "the quota is not exceeded yet");
     assert!(!served().await && !may_fetch());
     throttle("0:99").await;
     assert!(served().await && may_fetch());

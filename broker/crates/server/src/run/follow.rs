@@ -43,22 +43,22 @@ impl Follower {
     pub(super) fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let _roles = self.connectivity.lock_roles();
         self.identity.follow(image);
-        attempt("following the access control entries", || self.authorizer.follow(image));
+        attempt("applying ACL changes", || self.authorizer.follow(image));
         let changed = |kind| delta.configs_changed.keys().any(move |r| r.kind == kind);
         if changed(ConfigResourceType::Broker) {
-            attempt("following the broker's settings", || self.config.follow(&image.configs));
+            attempt("applying broker config changes", || self.config.follow(&image.configs));
         }
-        attempt("following who may log in", || {
+        attempt("applying credential changes", || {
             self.authenticator.follow(delta, image, &self.config.load().sasl);
         });
         if delta.client_quotas_changed {
-            attempt("following the quotas", || self.quotas.follow(&image.client_quotas));
+            attempt("applying quota changes", || self.quotas.follow(&image.client_quotas));
         }
         let log_config = |image: &MetadataImage, topic: &str| {
             self.config.load().topic_log_config(&image.configs, topic)
         };
         let update = |topic: &str| {
-            attempt(format_args!("following the settings of {topic}"), || {
+            attempt(format_args!("applying the config of {topic}"), || {
                 self.replicas.update_config(topic, &log_config(image, topic));
             });
         };
@@ -71,19 +71,19 @@ impl Follower {
             topics.for_each(|topic| update(&topic.name));
         }
         // After the settings: by them a leader judges a new ISR.
-        attempt("following the replicas", || {
+        attempt("applying partition changes", || {
             self.replicas.apply(delta, image, &log_config, self.clock.wall_ms());
         });
         if !delta.brokers_changed.is_empty() && self.replicas.is_serving(image) {
-            attempt("following the brokers", || self.follow_brokers(delta, image));
+            attempt("applying broker changes", || self.follow_brokers(delta, image));
         }
-        attempt("following the groups' partitions", || {
+        attempt("updating the group coordinator", || {
             self.groups.apply(delta, image, self.node_id);
         });
-        attempt("following the partitions of transactions", || {
+        attempt("updating the transaction coordinator", || {
             self.transactions.follow_leaders(delta, image, self.node_id);
         });
-        attempt("following the partitions of share groups", || {
+        attempt("updating the share coordinator", || {
             self.shares.follow(delta, image, self.node_id);
         });
     }

@@ -131,7 +131,9 @@ impl Lifecycle {
         let may_go =
             |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
         if timeout_at(deadline, self.state.wait_for(may_go)).await.is_err() {
-            tracing::warn!("Stopping although other brokers have not taken over everything");
+            tracing::warn!(
+                "Controlled shutdown timed out before all leaders had moved; shutting down anyway"
+            );
         }
     }
 }
@@ -172,7 +174,7 @@ impl Membership {
             if !std::mem::replace(&mut has_said, true) {
                 let broker_id = self.registration.broker_id;
                 tracing::warn!(
-                    "Another node lives with node.id={broker_id}: waiting until it is gone"
+                    "Another running node has node.id={broker_id}; waiting for its registration to expire"
                 );
             }
             sleep(EAGER_INTERVAL).await;
@@ -251,7 +253,7 @@ impl Membership {
                 }
                 Err(ControllerError::Stopped(_)) => return,
                 Err(error) => {
-                    tracing::warn!("No heartbeat reaches the active controller: {error}");
+                    tracing::warn!("Failed to send a heartbeat to the active controller: {error}");
                     EAGER_INTERVAL
                 }
             };
@@ -313,7 +315,7 @@ impl Membership {
     /// The cluster has forgotten this broker, or knows a newer one with its id.
     async fn register_again(&self, refusal: &ApiError) {
         tracing::warn!(
-            "The controller refuses this broker's heartbeat, it registers anew: {refusal}"
+            "The controller rejected this broker's heartbeat; registering again: {refusal}"
         );
         let registration = RegisterBroker {
             log_dirs: self.logs.online_directory_ids(),
@@ -323,12 +325,14 @@ impl Membership {
         };
         match self.register(registration).await {
             Ok(Ok(())) => {}
-            Ok(Err(refusal)) => tracing::error!("The cluster refuses this broker: {refusal}"),
-            Err(error) => tracing::warn!("This broker cannot register: {error}"),
+            Ok(Err(refusal)) => {
+                tracing::error!("The controller rejected this broker's registration: {refusal}")
+            }
+            Err(error) => tracing::warn!("Failed to register this broker: {error}"),
         }
     }
 }
 
 fn unexpected(outcome: &Outcome) -> ControllerError {
-    ControllerError::Internal(format!("it gave the answer to another command: {outcome:?}"))
+    ControllerError::Internal(format!("the outcome does not match the command: {outcome:?}"))
 }

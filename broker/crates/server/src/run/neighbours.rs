@@ -25,8 +25,8 @@ fn conflict(own: &BrokerRegistration, other: &BrokerRegistration) -> Option<Stri
     let others = address(other);
     let (host, port) = address(own).into_iter().find(|address| others.contains(address))?;
     Some(format!(
-        "Broker {} tells clients that it is {host}:{port}, and so does this one: give each an address of \
-         its own in advertised.listeners",
+        "Broker {} advertises {host}:{port}, and so does this broker: give each its own address \
+         in advertised.listeners",
         other.id
     ))
 }

@@ -77,10 +77,12 @@ impl Signals {
             });
             match next.await {
                 QUIT => {
-                    tracing::info!("{QUIT} received: no JVM has threads to show here; going on")
+                    tracing::info!("{QUIT} received and ignored: Barnabas has no JVM thread dump")
                 }
                 FILE_SIZE => {
-                    tracing::error!("{FILE_SIZE} received: a file may not grow (ulimit -f)")
+                    tracing::error!(
+                        "{FILE_SIZE} received: a file has reached the size limit (ulimit -f)"
+                    )
                 }
                 name => return name,
             }
@@ -105,7 +107,7 @@ pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartErro
         state = controller.wait_for(|state| matches!(state, ControllerState::Failed(_))) => {
             let why = match state.as_deref() {
                 Ok(ControllerState::Failed(why)) => why.to_string(),
-                Ok(_) | Err(_) => "its thread has ended".to_owned(),
+                Ok(_) | Err(_) => "its thread has exited".to_owned(),
             };
             Err(StartError::Failed(format!("the controller has failed: {why}")))
         }

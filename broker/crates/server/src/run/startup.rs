@@ -65,7 +65,7 @@ pub enum StartError {
     Runtime(io::Error),
     #[error(transparent)]
     DataDirs(#[from] DataDirsError),
-    #[error("Apache Kafka's tool has formatted the log directories, and {0}")]
+    #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(String),
     #[error(transparent)]
     KafkaHasRun(#[from] import::WitnessError),
@@ -77,7 +77,7 @@ pub enum StartError {
     Bind(#[from] BindError),
     #[error(transparent)]
     Controller(#[from] controller::StartError),
-    #[error("the metadata refuses this broker: {0}")]
+    #[error("the controller rejected this broker's registration: {0}")]
     Refused(ApiError),
     #[error(
         "this broker could not register with the controller within initial.broker.registration.timeout.ms={}; \
@@ -89,7 +89,7 @@ pub enum StartError {
     Command(#[from] ControllerError),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    #[error("cannot find a random id: {0}")]
+    #[error("cannot generate a random id: {0}")]
     Random(io::Error),
     #[error("barnabas.http.listeners: cannot listen on {address}: {error}")]
     Http { address: String, error: io::Error },
@@ -123,7 +123,7 @@ pub(super) struct Node {
 }
 
 /// Starts what a node needs nobody else for.
-#[expect(clippy::too_many_lines, reason = "it puts the parts together, a line each")]
+#[expect(clippy::too_many_lines, reason = "it wires the components together, one per line")]
 pub(super) async fn start(
     config: BrokerConfig,
     log_levels: LogLevels,
@@ -317,7 +317,7 @@ impl Node {
                 let unknown = advice::unknown_here(&self.broker.config(), self.broker.tls());
                 why_not_current(&controller.quorum_status(), unknown.as_ref())
             });
-            tracing::info!("The metadata is not up to date yet, {why}");
+            tracing::info!("The metadata is not up to date yet: {why}");
         }
     }
 
@@ -354,17 +354,17 @@ impl Node {
 fn why_not_current(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
     let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.node_id).collect();
     match (quorum.leader, unknown) {
-        (Some(leader), _) => format!("node {leader} leads and has not sent everything"),
+        (Some(leader), _) => format!("still fetching from the quorum leader, node {leader}"),
         (None, _) if voters.is_empty() => {
-            "no member of the cluster has taken this node in".to_owned()
+            "this node has not been added to the quorum yet".to_owned()
         }
         (None, Some(unknown)) => format!(
-            "this node does not listen to the others: what the nodes log in as belongs into super.users of \
-             each, and here {unknown} is not in it"
+            "this node rejects the other nodes: the principal that nodes authenticate as must be \
+             in super.users on every node, and {unknown} is missing here"
         ),
         (None, None) => format!(
-            "no majority of the voters {voters:?} has elected a leader: are they all listed and \
-             running, and do they have their data?"
+            "the voters {voters:?} have not elected a leader; check that a majority of them is \
+             listed, running and has its data"
         ),
     }
 }

@@ -87,17 +87,17 @@ enum Content {
 enum Lost {
     #[error("no dead-letter topic is configured")]
     NoTopic,
-    #[error("{topic} does not begin with {prefix} (errors.deadletterqueue.topic.name.prefix)")]
+    #[error("{topic} does not start with {prefix} (errors.deadletterqueue.topic.name.prefix)")]
     Prefix { topic: String, prefix: String },
-    #[error("{0} begins with __, as only internal topics do")]
+    #[error("{0} starts with __, which is reserved for internal topics")]
     Internal(String),
     #[error("{0} does not exist, and errors.deadletterqueue.auto.create.topics.enable is false")]
     Missing(String),
-    #[error("{0} is not for dead letters: its errors.deadletterqueue.group.enable is false")]
+    #[error("{0} is not a dead-letter topic: its errors.deadletterqueue.group.enable is false")]
     NotEnabled(String),
-    #[error("it cannot be written: {0}")]
+    #[error("the write failed: {0}")]
     Refused(ErrorCode),
-    #[error("the partition is led by another one, who writes it")]
+    #[error("the partition has a new leader, which will write the records")]
     Deposed,
 }
 
@@ -137,7 +137,7 @@ pub async fn bury(
             Err(lost) => {
                 tracing::error!(
                     group = %leader.key.group, partition = %source, first, last = given_up.last,
-                    "Records are given up without a dead letter: {lost}"
+                    "Archiving records without writing them to the dead-letter topic: {lost}"
                 );
                 break;
             }
@@ -176,8 +176,9 @@ async fn bury_some(
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
                 group = %leader.key.group, partition = %leader.partition.topic_partition(), first = given_up.first,
-                "Records wait for their dead letters: {topic} says {error}. `barnabas doctor` says why; \
-                 without the group's errors.deadletterqueue.topic.name they would get none"
+                "Cannot write to the dead-letter topic {topic}: {error}. Retrying. Run `barnabas \
+                 doctor` for the cause, or unset the group's errors.deadletterqueue.topic.name to \
+                 archive the records without dead-letter records"
             );
         }
         sleep(pause).await;

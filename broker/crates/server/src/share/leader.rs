@@ -291,7 +291,7 @@ impl ShareLeader {
     async fn load(&self, context: &ShareContext) -> Result<Serving, ErrorCode> {
         let read = persister::read(context, &self.key, self.epoch).await;
         let (state_epoch, mut state) = read.map_err(|refusal| {
-            tracing::warn!(share = %self.key, "A share partition cannot be loaded: {refusal}");
+            tracing::warn!(share = %self.key, "Failed to load a share partition: {refusal}");
             for_clients(refusal)
         })?;
         let is_new = state.start_offset == NO_OFFSET;
@@ -347,7 +347,7 @@ impl ShareLeader {
             let _ = client.send(told);
         }
         if let Err(refusal) = written {
-            tracing::warn!(share = %self.key, "Share state is not written: {refusal}");
+            tracing::warn!(share = %self.key, "Failed to write the share partition state: {refusal}");
             if !persister::passes(refusal.error) {
                 *stage = Stage::Ended { error: for_clients(refusal), is_told: false };
                 return true;

@@ -305,14 +305,14 @@ fn say_given_up<'a>(
     mut lost: impl Iterator<Item = &'a GivenUp>,
 ) {
     let why = match reason {
-        Reason::Rejected => "a member has rejected them",
-        Reason::Exhausted => "they were delivered as often as the group allows",
+        Reason::Rejected => "a member rejected them",
+        Reason::Exhausted => "they reached the delivery count limit",
         Reason::Earlier => return,
     };
     let Some(GivenUp { first, last, deliveries, .. }) = lost.next() else { return };
     let records = lost.fold(last - first + 1, |records, one| records + one.last - one.first + 1);
     tracing::warn!(
         group = %leader.key.group, partition = %leader.partition.topic_partition(), first, records,
-        deliveries, "A share group has given up records: {why}"
+        deliveries, "A share group archived unprocessed records: {why}"
     );
 }

@@ -72,8 +72,8 @@ impl LostRecords {
             for (reason, records) in
                 [("rejected", counts.rejected), ("exhausted", counts.exhausted)]
             {
-                let help = "Records that a share group has given up, because a member has rejected them or because \
-                            they were delivered as often as the group allows.";
+                let help = "Records that a share group archived because a member rejected them or they \
+                     reached the delivery count limit.";
                 let labels = [("group", &**group), ("topic", &**topic), ("reason", reason)];
                 out.counter("barnabas_share_records_given_up_total", help, &labels, records);
             }
@@ -87,7 +87,7 @@ impl LostRecords {
             out.counter(name, help, &[("group", &**group)], *omitted);
         }
         for (group, (letters, _)) in letters {
-            let help = "Dead letters written for a share group.";
+            let help = "Dead-letter records written for a share group.";
             let name = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total";
             out.counter(name, help, &[("group", &group)], letters);
         }

@@ -232,7 +232,7 @@ fn refusal(code: i16, words: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         error => {
-            tracing::debug!(error = error.name(), ?words, "A share coordinator refuses");
+            tracing::debug!(error = error.name(), ?words, "A share coordinator rejected a request");
             Err(error.into())
         }
     }

@@ -190,7 +190,7 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
     }
     let (mut a, mut b) = (Member::new(&node, "a", topic_id), Member::new(&node, "b", topic_id));
     let data = a.fetch(12, &[]).await;
-    assert_eq!(batches(data.records.as_ref()), (2, 0), "only the batches that have its records");
+    assert_eq!(batches(data.records.as_ref()), (2, 0), "only the batches with acquired records");
     assert_eq!(b.get(100, &[]).await, [(12, 29, 1)]);
     assert_eq!(b.say(b.epoch, 0, 0, ACCEPT).await, ErrorCode::InvalidRecordState);
     assert_eq!(b.say(7, 12, 12, ACCEPT).await, ErrorCode::InvalidShareSessionEpoch);
@@ -254,7 +254,7 @@ async fn first_letters(node: &TestNode, topic: &str) -> Bytes {
         if let Some(log) = letters.filter(|log| log.high_watermark() > 0) {
             return log.read(0, 1, i64::MAX, true).unwrap().to_bytes().unwrap();
         }
-        assert!(Instant::now() < deadline, "no dead letter comes");
+        assert!(Instant::now() < deadline, "no DLQ record was written");
         tokio::task::yield_now().await;
     }
 }
@@ -304,7 +304,7 @@ async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
     produce(&client, 3..5).await;
 
     let mut member = Member::new(&node, "a", topic_id);
-    assert_eq!(member.get(10, &[]).await, [(4, 5, 1)], "what was aborted nobody gets");
+    assert_eq!(member.get(10, &[]).await, [(4, 5, 1)], "aborted records are not delivered");
     let said = [(4, 4, ACCEPT), (5, 5, RELEASE)];
     assert_eq!(member.get(10, &said).await, [(5, 5, 2)]);
     assert_eq!(member.say(member.epoch, 5, 5, RELEASE).await, ErrorCode::None);

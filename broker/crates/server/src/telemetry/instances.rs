@@ -133,8 +133,8 @@ impl Instances {
         self.set_samples(client, Samples::default(), 0, now_ms);
         if bytes > CLIENT_BYTES_MAX {
             tracing::warn!(
-                "the metrics of client {} are not kept: they take {bytes} bytes, and there is room for \
-                 {CLIENT_BYTES_MAX}; ask for fewer with kafka-client-metrics.sh",
+                "Dropped the metrics of client {}: they take {bytes} bytes, and the limit is \
+                 {CLIENT_BYTES_MAX}; subscribe to fewer with kafka-client-metrics.sh",
                 client.id
             );
             return;
@@ -157,7 +157,7 @@ impl Instances {
 
     pub(super) fn collect(&mut self, now_ms: i64, out: &mut Exposition) {
         self.forget(now_ms);
-        let help = "Clients that ask for or push metrics of their own.";
+        let help = "Client instances that request subscriptions or push metrics.";
         let count = self.by_id.len() as f64;
         out.gauge("kafka_server_client_metrics_instance_count", help, &[], count);
         self.by_id.collect(out);

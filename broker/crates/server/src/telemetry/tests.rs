@@ -83,7 +83,11 @@ fn a_client_says_so_much_of_itself_and_no_more() {
     // Each of these numbers would be shown with all of this: nobody has room for that.
     let large = attribute("large", &"x".repeat(10_000));
     push(&telemetry, &asked_for(&["*"], 1), gauges(&large, 2_000), 1_000).unwrap();
-    assert_eq!(shown(&telemetry, 1_000), Vec::<String>::new(), "nor is what it said before");
+    assert_eq!(
+        shown(&telemetry, 1_000),
+        Vec::<String>::new(),
+        "the previous samples are dropped too"
+    );
 }
 
 #[test]

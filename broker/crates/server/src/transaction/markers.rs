@@ -122,7 +122,7 @@ async fn tell(context: Arc<TransactionContext>, ordered: Ordered<Markers>) {
         if !context.transactions.serves(partition, shard) {
             return;
         }
-        tracing::debug!(transactional_id = %order.transactional_id, ?left, "Markers are sent again");
+        tracing::debug!(transactional_id = %order.transactional_id, ?left, "Retrying transaction markers");
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }

@@ -40,9 +40,9 @@ const PARTING_TIME: Duration = Duration::from_secs(1);
 pub enum HandshakeError {
     #[error("{}", .0.advice())]
     Foreign(Foreign),
-    #[error("the peer ended the connection during the TLS handshake")]
+    #[error("the peer closed the connection during the TLS handshake")]
     Closed,
-    #[error("the TLS handshake did not go on for {} s", PATIENCE.as_secs())]
+    #[error("the TLS handshake timed out after {} s", PATIENCE.as_secs())]
     Late,
     #[error("the TLS handshake is longer than {SENT_BYTES_MAX} bytes")]
     TooLong,

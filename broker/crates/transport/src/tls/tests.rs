@@ -129,7 +129,7 @@ async fn the_end_is_said() {
     client.say_goodbye();
     assert_eq!(server.read(&mut [0; 10]).await.unwrap(), 0);
     let Transport::Tls(tls) = &server else { panic!("it is encrypted") };
-    assert!(tls.peer_has_ended, "and not only by the socket");
+    assert!(tls.peer_has_ended, "close_notify must have been received");
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn strangers_are_told_apart() {
     assert!(said.starts_with("HTTP/1.1 400"), "{said}");
     let (error, mut client) = meet(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).await;
     assert!(matches!(error, HandshakeError::Refused(_)), "{error}");
-    assert_eq!(client.read_u8().await.unwrap(), 21, "an alert says so");
+    assert_eq!(client.read_u8().await.unwrap(), 21, "expected an alert record");
 }
 
 /// With TLS 1.3 a client sends requests before it hears that it should have shown a certificate.

@@ -57,11 +57,11 @@ fn answered(acls: &[&str], operation: Operation, kind: ResourceType, name: &str)
 #[test]
 fn what_nearly_allows_it_is_named_with_what_it_lacks() {
     let cases = [
-        ("alice allow READ TOPIC * prefixed", "it speaks of names that begin with an asterisk"),
-        ("alice allow READ TOPIC orders", "it speaks of orders alone"),
+        ("alice allow READ TOPIC * prefixed", "it matches names that start with an asterisk"),
+        ("alice allow READ TOPIC orders", "it only matches the exact name orders;"),
         ("Alice allow READ TOPIC orders-1", "it is for User:Alice"),
         ("alice allow WRITE TOPIC orders-1", "it allows Write only"),
-        ("alice allow READ TOPIC orders-1 from 10.0.0.0/32", "it counts only from 10.0.0.0/32"),
+        ("alice allow READ TOPIC orders-1 from 10.0.0.0/32", "it only applies to host 10.0.0.0/32"),
     ];
     for (acl, expected) in cases {
         let (may, said) = told(&[acl, "bob allow READ TOPIC other"]);
@@ -77,7 +77,7 @@ fn what_nearly_allows_it_is_named_with_what_it_lacks() {
 fn a_denial_is_named_with_the_line_that_takes_it_back() {
     let acls = ["alice allow READ TOPIC *", "* deny ALL TOPIC ord prefixed from 10.0.0.1"];
     let (may, said) = told(&acls);
-    assert!(!may && said.contains("whatever else allows it"), "{said}");
+    assert!(!may && said.contains("overrides any allow ACL"), "{said}");
     let line = "acl remove -b h:9092 --user '*' --operation All --topic ord --prefixed --host 10.0.0.1 --deny\n";
     assert!(said.ends_with(line), "{said}");
     assert_taken(&said);
@@ -86,7 +86,7 @@ fn a_denial_is_named_with_the_line_that_takes_it_back() {
 #[test]
 fn the_forgotten_group_is_named() {
     let (may, said) = told(&["alice allow READ TOPIC orders-1"]);
-    assert!(may && said.contains("he needs Read on that group too"), "{said}");
+    assert!(may && said.contains("also needs Read on the group"), "{said}");
     let (may, said) = told(&["alice allow READ TOPIC *", "alice allow READ GROUP g"]);
     assert!(may && !said.contains("group"), "{said}");
 }
@@ -106,5 +106,5 @@ fn who_may_write_any_topic_may_do_it_idempotently() {
     assert!(may && said.contains("may write to a topic"), "{said}");
     assert!(!told(&["alice allow READ TOPIC orders", "bob allow WRITE TOPIC orders"]).0);
     let (may, said) = told(&["alice allow IDEMPOTENT_WRITE CLUSTER kafka-cluster"]);
-    assert!(may && said.contains("by the ACL"), "{said}");
+    assert!(may && said.contains("because of this ACL"), "{said}");
 }

@@ -83,10 +83,10 @@ fn the_controllers_keep_their_majority() {
         let mut view = whole();
         change(&mut view);
         assert!(!judged(&view, 1).is_fine() && !judged(&view, 2).is_fine());
-        assert!(judged(&view, 3).is_fine(), "who is away can be restarted");
+        assert!(judged(&view, 3).is_fine(), "an offline node can be restarted");
         view.quorum.voters.remove(0);
         view.quorum.voters.remove(0);
-        assert!(judged(&view, 1).is_fine(), "it does not vote");
+        assert!(judged(&view, 1).is_fine(), "node 1 is not a voter");
     }
     let mut view = whole();
     view.quorum.leader = None;

@@ -38,7 +38,7 @@ impl Journals {
             }
             Err(error) => {
                 batches::dump(&as_it_is, dump, records)?;
-                let what = "what the journal holds of it is not known";
+                let what = "cannot read this segment's data from the journal";
                 Err(Failed::file(format!("{what}: {error}")))
             }
         }

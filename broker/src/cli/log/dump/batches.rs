@@ -48,18 +48,18 @@ pub(super) fn dump<W: Write>(
             Ok(Some(batch)) => batch,
             Ok(None) => return Ok(()),
             Err(BatchReadError::Io(error)) => return Err(Failed::file(error)),
-            Err(error) => return Err(damaged(format!("damaged: {error}"))),
+            Err(error) => return Err(damaged(format!("corrupt: {error}"))),
         };
         let lacking = source.lacks(&batch)?;
         if lacking && !was_lacking {
-            dump.remark("The next start takes from barnabas-journal what the file does not hold:")?;
+            dump.remark("The next startup restores the following from barnabas-journal:")?;
         }
         was_lacking = lacking;
         batch_line(dump, &batch, lacking)?;
         if !batch.is_valid() {
             let (stored, computed) = (batch.header.crc, batch.computed_crc);
             let what = format!(
-                "damaged: the checksum does not fit (stored crc = {stored}, computed crc = {computed})"
+                "corrupt: checksum mismatch (stored crc = {stored}, computed crc = {computed})"
             );
             return Err(damaged(what));
         }
@@ -123,7 +123,7 @@ fn record_lines<W: Write>(
     decoder: Decoder,
     lacking: bool,
 ) -> Result<(), Failed> {
-    let failed = |error: &dyn std::fmt::Display| Failed::file(format!("damaged: {error}"));
+    let failed = |error: &dyn std::fmt::Display| Failed::file(format!("corrupt: {error}"));
     let records = view.plain_records(RECORDS_BYTES_MAX).map_err(|error| failed(&error))?;
     for record in records.iter() {
         let record = record.map_err(|error| failed(&error))?;

@@ -34,7 +34,7 @@ pub(super) fn rows<W: Write>(
             Row::Txn { .. } => false,
         };
         if padding && rows.is_padding_from(position).map_err(Failed::file)? {
-            return Ok(dump.remark("Nothing but zeros follows: room for more entries")?);
+            return Ok(dump.remark("The rest of the file is zeros, preallocated for more entries")?);
         }
         match row {
             Row::Offset { offset, position } => {
@@ -61,7 +61,7 @@ pub(super) fn rows<W: Write>(
     match rows.excess() {
         0 => Ok(()),
         excess => {
-            let what = format!("damaged: {excess} bytes follow the last whole entry");
+            let what = format!("corrupt: {excess} bytes follow the last whole entry");
             Err(Failed::File(Some(rows.end() - excess), what))
         }
     }
@@ -72,7 +72,7 @@ fn read(fs: &dyn Fs, file: &Path) -> Result<Vec<u8>, Failed> {
 }
 
 fn damaged(error: impl std::fmt::Display) -> Failed {
-    Failed::file(format!("damaged: {error}"))
+    Failed::file(format!("corrupt: {error}"))
 }
 
 /// Shows a producer snapshot.

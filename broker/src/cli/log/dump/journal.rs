@@ -13,7 +13,7 @@ impl From<JournalError> for Failed {
     fn from(error: JournalError) -> Self {
         match &error {
             JournalError::Damaged { position, .. } => {
-                Self::File(Some(*position), format!("damaged: {error}"))
+                Self::File(Some(*position), format!("corrupt: {error}"))
             }
             JournalError::Io { .. } | JournalError::Newer { .. } => Self::file(&error),
         }
@@ -26,7 +26,7 @@ pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), 
     fs.metadata(dump.file).map_err(Failed::file)?;
     let file = dump.file;
     if !list(fs, file, &mut |listed| show(dump, listed))? {
-        dump.remark("Nothing was ever written to it")?;
+        dump.remark("The journal has never been written to")?;
     }
     Ok(())
 }
@@ -41,7 +41,9 @@ fn show<W: Write>(dump: &mut Dump<'_, W>, listed: Listed<'_>) -> Result<(), Fail
             ];
             dump.line("journal", &fields)?;
             if !is_open {
-                dump.remark("It was closed by a clean stop: nothing in it counts")?;
+                dump.remark(
+                    "The journal was closed by a clean shutdown, so its contents are obsolete",
+                )?;
             }
         }
         Listed::Frame { position, sequence, tail, bytes, counts } => {

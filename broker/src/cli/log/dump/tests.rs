@@ -121,7 +121,7 @@ fn damage_ends_a_file_with_its_position() {
         let error = batches::dump(&source, &mut dump, None).unwrap_err();
         assert!(
             matches!(&error, Failed::File(Some(at), what)
-                if *at == second as u64 && what.starts_with("damaged: ")),
+                if *at == second as u64 && what.starts_with("corrupt: ")),
             "{second} {error:?}"
         );
     }
@@ -246,7 +246,7 @@ fn small_files_have_a_line_for_each_entry() {
     }
     let padded = [&[0, 0, 0, 4, 0, 0, 1, 0][..], &[0; 64]].concat();
     let text = lines(&fixture("t-0", "00000000000000000000.index", &padded), false);
-    assert!(text.contains("offset: 4 position: 256\nNothing but zeros"), "{text}");
+    assert!(text.contains("offset: 4 position: 256\nThe rest of the file is zeros"), "{text}");
     let cut = fixture("t-0", "00000000000000000000.index", &[0, 0, 0, 4, 0, 0, 1, 0, 1]);
     assert!(!dumped(&cut, false, false).1);
 }
@@ -261,5 +261,5 @@ fn a_snapshot_of_our_own_metadata_is_named_and_not_called_damaged() {
     let mut dump = Dump { out: Vec::new(), format: Format::Text, file };
     let failed = args.dump_file(&mut dump, &mut Journals::default()).unwrap_err();
     let Failed::File(None, what) = failed else { panic!("{failed:?}") };
-    assert!(what.contains("Barnabas's own metadata"), "{what}");
+    assert!(what.contains("a Barnabas metadata snapshot"), "{what}");
 }

@@ -42,7 +42,7 @@ fn a_segment_of_which_everything_stays_is_neither_read_again_nor_written() {
     disk.faulty.heal();
     assert_eq!(same(&log, &row), [true, false, true, true]);
     assert_eq!((done.records_read, done.records_kept), (6, 5));
-    assert_eq!(done.bytes_written, log.segment_row()[1].size(), "of one segment alone");
+    assert_eq!(done.bytes_written, log.segment_row()[1].size(), "only one segment is written");
     let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 2).collect();
     assert_eq!(committed(&log), left);
 
@@ -203,7 +203,11 @@ fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
     assert_eq!(aborted.len(), 1);
 
     clean(&log, 10_000);
-    assert_eq!(same(&log, &row), [false, true, true], "the aborted record goes, its marker stays");
+    assert_eq!(
+        same(&log, &row),
+        [false, true, true],
+        "the aborted record is dropped and its marker retained"
+    );
     assert_eq!(
         (committed(&log), log.aborted_transactions(0, 10).unwrap()),
         (before.clone(), aborted)

@@ -100,7 +100,7 @@ fn kafka_reads_what_we_keep_of_transactional_ids() {
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
     let producer = Producer::begin(client, "bumped");
-    let _ = producer.init(client, 5).expect("it is the only one");
+    let _ = producer.init(client, 5).expect("the epoch is bumped");
     broker.stop();
     let logs = std::fs::read_dir(node.data()).expect("a data directory").flatten();
     let logs = logs
@@ -111,7 +111,7 @@ fn kafka_reads_what_we_keep_of_transactional_ids() {
         bytes.windows(OUR_TAG.len()).any(|window| window == OUR_TAG)
     };
     let logs: Vec<_> = logs.filter(has_our_tag).collect();
-    assert_eq!(logs.len(), 1, "the partition of the id: {logs:?}");
+    assert_eq!(logs.len(), 1, "expected exactly one partition with the ID: {logs:?}");
     let said = dump(&logs[0], "--transaction-log-decoder");
     for part in ["\"transactionalId\":\"bumped\"", "\"producerEpoch\":1"] {
         assert!(said.contains(part), "{part} is not in: {said}");

@@ -67,7 +67,7 @@ fn seen(client: &mut Client, version: i16, owner: Option<&str>) -> (i16, Vec<Str
 
 fn wait_until_seen(client: &mut Client, count: usize) {
     let sees = eventually(|| (seen(client, 3, None).1.len() == count).then_some(()));
-    assert!(sees.is_some(), "{count} tokens are never seen");
+    assert!(sees.is_some(), "{count} tokens never became visible");
 }
 
 fn ask(bootstrap: &str, secured: &Secured) -> Vec<String> {
@@ -77,7 +77,7 @@ fn ask(bootstrap: &str, secured: &Secured) -> Vec<String> {
     let mut said = vec![format!("{refused:?}")];
     allow(&mut admin, "bob", CREATE_TOKENS, (USER, "User:alice"));
     let made = eventually(|| Some(create(&mut bob, "User")).filter(|made| made.error_code == 0));
-    let made = made.expect("bob may");
+    let made = made.expect("bob is authorized");
     said.push(format!(
         "{} for {} {} {} secret {}",
         made.token_requester_principal_name,

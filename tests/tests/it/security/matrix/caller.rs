@@ -81,13 +81,13 @@ impl<'a> Caller<'a> {
         is_so: impl Fn(&R::Response) -> bool,
     ) {
         let so = eventually(|| is_so(&self.client.call(version, request)).then_some(()));
-        assert!(so.is_some(), "{} {version} is never so", R::NAME);
+        assert!(so.is_some(), "{} {version} never met the condition", R::NAME);
     }
 
     /// If the last answer says that this topic is deleted, waits until the broker knows: in Kafka it hears of it
     /// after the client.
     pub(super) fn wait_for_deletion(&self, topic: &StrBytes) {
-        let last = self.answers.last().expect("something was asked");
+        let last = self.answers.last().expect("a previous request");
         if !last.facts.contains("error_code: 0") {
             return;
         }
@@ -104,7 +104,7 @@ impl<'a> Caller<'a> {
         let mut operator = Client::connect(self.bootstrap);
         let is_gone = |answer: metadata::Response| answer.topics[0].error_code == unknown;
         let gone = eventually(|| is_gone(operator.call(12, &request)).then_some(()));
-        assert!(gone.is_some(), "{topic:?} is never gone");
+        assert!(gone.is_some(), "{topic:?} was never deleted");
     }
 
     pub(super) fn ask<R: Request + Debug>(&mut self, version: i16, request: &R)

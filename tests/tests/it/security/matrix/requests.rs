@@ -38,5 +38,8 @@ const ALL: [Ask; 18] = [
 /// # Panics
 /// For an API that has no requests here.
 pub(super) fn ask(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) {
-    assert!(ALL.iter().any(|ask| ask(caller, api, version, own)), "{api} is served and not asked");
+    assert!(
+        ALL.iter().any(|ask| ask(caller, api, version, own)),
+        "the matrix has no request for {api}"
+    );
 }

@@ -127,7 +127,7 @@ pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
     for topic in created.topics {
         assert_eq!(topic.error_code, 0, "{topic:?}");
         let who = everybody.iter_mut().find(|who| who.own.topic == topic.name);
-        who.expect("a topic that was asked for").own.topic_id = topic.topic_id;
+        who.expect("a requested topic").own.topic_id = topic.topic_id;
     }
 }
 

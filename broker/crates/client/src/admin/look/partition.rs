@@ -249,7 +249,7 @@ fn read(
     let (partition, from) = (seen.partition, seen.span.to);
     let unreadable = |error: UnreadableRecords| ClusterError::Refused {
         code: ErrorCode::InvalidRecord,
-        message: Some(format!("partition {partition}, from offset {from} on: {error}")),
+        message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
     };
     let fetched =
         Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;

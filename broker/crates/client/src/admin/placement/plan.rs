@@ -29,9 +29,11 @@ pub enum Goal {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    #[error("there is no broker {0}, or it does not run now")]
+    #[error("broker {0} does not exist or is offline")]
     NoSuchBroker(i32),
-    #[error("only {there} of {wanted} replicas of {partition} find a broker")]
+    #[error(
+        "{partition} needs {wanted} replicas, but only {there} can be placed on the available brokers"
+    )]
     TooFewBrokers { partition: TopicPartition, wanted: usize, there: usize },
 }
 

@@ -152,9 +152,9 @@ const SHOWN: &[(&str, &str, &str)] = &[
     ("barnabas.http.listeners", "tests/tests/it/startup.rs", "metrics_are_served_when_asked_for"),
     ("barnabas.http.names", "broker/src/http/guard.rs", "only_own_names_are_answered"),
     ("barnabas.http.registry.url",
-     "tests/tests/it/page.rs", "people_look_at_records_groups_and_mistakes"),
+     "tests/tests/it/web_console.rs", "people_look_at_records_groups_and_mistakes"),
     ("barnabas.http.write",
-     "tests/tests/it/page.rs", "only_own_pages_and_people_with_a_right_are_answered"),
+     "tests/tests/it/web_console.rs", "only_own_pages_and_people_with_a_right_are_answered"),
     ("connections.max.idle.ms",
      "broker/src/net/tests.rs", "idle_connections_are_closed_and_too_many_refused"),
     ("socket.request.max.bytes",
@@ -348,7 +348,7 @@ fn every_acted_on_key_has_a_test_that_shows_its_effect() {
         SHOWN.iter().flat_map(|(keys, ..)| keys.split_whitespace()).collect();
     listed.sort_unstable();
     let wanted: Vec<&str> = wanted.into_iter().collect();
-    assert_eq!(listed, wanted, "left: the keys in the list; right: the keys that are acted on");
+    assert_eq!(listed, wanted, "left: the keys in the list; right: the implemented keys");
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut sources = BTreeMap::new();
@@ -357,6 +357,6 @@ fn every_acted_on_key_has_a_test_that_shows_its_effect() {
             .entry(file)
             .or_insert_with(|| fs::read_to_string(root.join(file)).unwrap_or_default());
         let is_there = source.contains(&format!("fn {test}() {{"));
-        assert!(is_there, "{file} has no test {test}, which is to show {keys}");
+        assert!(is_there, "{file} has no test {test}, which should cover {keys}");
     }
 }

@@ -130,7 +130,7 @@ impl Table<'_, '_> {
         let others = others.map(|(player, _)| (*player, 1));
         let mut room = Room::new(self.holders, others, self.extra);
         self.hand_out(&mut open, &mut room);
-        debug_assert!(open.is_empty(), "there is room for all");
+        debug_assert!(open.is_empty(), "the quotas cover all partitions");
     }
 
     fn hand_out(&mut self, open: &mut Vec<(Uuid, i32)>, room: &mut Room<'_>) {

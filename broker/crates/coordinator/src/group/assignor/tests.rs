@@ -90,12 +90,15 @@ fn holders_of_each(group: &Group, assignment: &Assignment) -> BTreeMap<(Uuid, i3
         let partitions = group.topics.get(topic_id).into_iter().flat_map(Topic::partitions);
         holders.extend(partitions.map(|partition| ((*topic_id, partition), 0)));
     }
-    assert!(assignment.keys().eq(group.members.keys()), "each member has an answer");
+    assert!(assignment.keys().eq(group.members.keys()), "every member has an assignment");
     for (member_id, partitions) in assignment {
         assert!(partitions.values().all(|held| !held.is_empty()));
         for pair in pairs(partitions) {
-            assert!(group.members[member_id].topics.contains(&pair.0), "it subscribed to that");
-            *holders.get_mut(&pair).expect("the partition exists and may be given") += 1;
+            assert!(
+                group.members[member_id].topics.contains(&pair.0),
+                "the member subscribes to the topic"
+            );
+            *holders.get_mut(&pair).expect("the partition is assignable") += 1;
         }
     }
     holders

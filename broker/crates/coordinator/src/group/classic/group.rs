@@ -91,7 +91,7 @@ impl ClassicGroup {
     }
 
     pub(crate) fn transition_to(&mut self, next: GroupState, now: Now) {
-        assert!(self.state.may_become(next), "{} may not become {next}", self.state);
+        assert!(self.state.may_become(next), "invalid transition from {} to {next}", self.state);
         self.previous_state = self.state;
         self.state = next;
         self.state_timestamp_ms = Some(now.wall_ms);

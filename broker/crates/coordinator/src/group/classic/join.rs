@@ -88,7 +88,7 @@ fn join_new(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join:
     } else if group.pending_join.len() >= PENDING_MEMBERS_MAX {
         ctx.reply_join_error(token, &StrBytes::default(), ErrorCode::GroupMaxSizeReached);
     } else {
-        debug!(group = %group.id, member = %new_id, "a new member is given its id");
+        debug!(group = %group.id, member = %new_id, "Assigned an ID to a new member");
         ctx.set_session(&group.id, &new_id, request.session_timeout_ms);
         ctx.reply_join_error(token, &new_id, ErrorCode::MemberIdRequired);
         group.pending_join.insert(new_id);
@@ -158,7 +158,7 @@ fn rejoin(
         member.update(request);
         set_awaiting_join(ctx, member, token);
     }
-    let reason = format!("member {} joined again ({})", request.member_id, client_reason(request));
+    let reason = format!("member {} rejoined ({})", request.member_id, client_reason(request));
     prepare_or_complete(ctx, group, &reason);
 }
 

@@ -58,7 +58,7 @@ fn leave_one(
         let id = &identity.member_id;
         static_members::validate(group, id, &identity.group_instance_id)?.id.clone()
     };
-    debug!(group = %group.id, member = %member_id, reason = ?identity.reason, "a member leaves");
+    debug!(group = %group.id, member = %member_id, reason = ?identity.reason, "Member is leaving the group");
     remove(ctx, group, &member_id);
     Ok(())
 }

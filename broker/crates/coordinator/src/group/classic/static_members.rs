@@ -72,7 +72,7 @@ pub(crate) fn replace(
         GroupState::Stable => {
             await_join(group, &new_id, token);
             let reason = format!(
-                "static member {new_id} came back and the protocol changes ({})",
+                "static member {new_id} rejoined and the protocol changed ({})",
                 client_reason(request)
             );
             prepare_or_complete(ctx, group, &reason);
@@ -80,7 +80,7 @@ pub(crate) fn replace(
         GroupState::CompletingRebalance => {
             // The leader may have assigned to the old id already: the new one would go empty.
             await_join(group, &new_id, token);
-            let reason = format!("static member {new_id} came back ({})", client_reason(request));
+            let reason = format!("static member {new_id} rejoined ({})", client_reason(request));
             prepare(ctx, group, &reason);
         }
         GroupState::PreparingRebalance => {

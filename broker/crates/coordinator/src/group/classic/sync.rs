@@ -94,7 +94,7 @@ fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group:
     };
     let record = Record::group(&group.id, Some(value.clone()));
     if record.batch_size() > ctx.config.record_bytes_max {
-        warn!("the assignment of group {} does not fit into a record", group.id);
+        warn!("The assignment of group {} does not fit into a record", group.id);
         cancel_syncs(ctx, group, ErrorCode::UnknownServerError);
         return prepare_or_complete(ctx, group, "the assignment does not fit into a record");
     }

@@ -39,10 +39,7 @@ pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     group.live.own.unmatched.extend(group.own.patterns.keys().cloned());
     if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
-        info!(
-            "[GroupId {}] What the group reads has changed, and so does its assignment",
-            group.id
-        );
+        info!("[GroupId {}] The subscribed topics changed; computing a new assignment", group.id);
         raise_epoch(ctx, group);
     }
     ask(ctx, group);
@@ -87,7 +84,10 @@ pub(super) fn matched(
         let matches = Matches { topics: Arc::new(topics), version, timestamp_ms };
         let record = record::pattern(&group.id, &pattern, Some(&matches));
         if record.batch_size() > ctx.config.record_bytes_max {
-            error!("[GroupId {}] What {pattern} matches does not fit into a record", group.id);
+            error!(
+                "[GroupId {}] The topics that match {pattern} do not fit into a record",
+                group.id
+            );
             continue;
         }
         group.write(ctx, record);

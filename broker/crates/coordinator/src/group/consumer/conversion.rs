@@ -115,7 +115,7 @@ pub(crate) fn upgrade(
 
 /// Has those join again who wait in a group that has gone over.
 pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
-    info!("[GroupId {}] The group goes over to the consumer protocol", classic.id);
+    info!("[GroupId {}] Upgrading the group to the consumer protocol", classic.id);
     for (member_id, member) in &classic.members {
         if let Some(token) = member.awaiting_join {
             ctx.reply_join_error(token, member_id, ErrorCode::RebalanceInProgress);
@@ -215,7 +215,7 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     if record.batch_size() > ctx.config.record_bytes_max {
         return None;
     }
-    info!("[GroupId {}] The group goes back to the classic protocol", group.id);
+    info!("[GroupId {}] Downgrading the group to the classic protocol", group.id);
     ctx.out.records.extend(record::tombstones(group));
     ctx.out.records.push(record);
     let mut classic = ClassicGroup::new(&group.id);

@@ -134,6 +134,6 @@ impl Protocol for Consumer {
                 }
             }
         }
-        assert_eq!(owned, group.own.owners.len(), "nobody owns anything who is not a member");
+        assert_eq!(owned, group.own.owners.len(), "only members own partitions");
     }
 }

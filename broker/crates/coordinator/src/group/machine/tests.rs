@@ -106,7 +106,7 @@ fn a_late_commit_opens_no_transaction() {
     };
     let asked = commit(&mut machine, Verification::Missing).unwrap_err();
     assert_eq!(commit(&mut machine, asked), Ok(1));
-    assert_eq!(commit(&mut machine, Verification::Missing), Ok(1), "it goes on");
+    assert_eq!(commit(&mut machine, Verification::Missing), Ok(1), "the transaction is ongoing");
     machine.handle(NOW, Event::EndTransaction(Token(2), end));
     let asked = commit(&mut machine, Verification::Missing).unwrap_err();
     // Between the coordinator's answer and the commit.
@@ -120,7 +120,7 @@ fn nobody_joins_an_open_transaction_with_another_epoch() {
     let mut machine = Machine::new(Arc::new(GroupConfig::default()));
     assert_eq!(commit(&mut machine, 5, Verification::Off), Ok(1));
     assert!(commit(&mut machine, i16::MAX, Verification::Missing).is_err());
-    assert_eq!(commit(&mut machine, 5, Verification::Missing), Ok(1), "it goes on");
+    assert_eq!(commit(&mut machine, 5, Verification::Missing), Ok(1), "the transaction is ongoing");
 }
 
 /// The log cannot reject the marker while the attempt that supersedes it is still in the write queue.

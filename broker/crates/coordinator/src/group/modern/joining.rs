@@ -135,7 +135,7 @@ pub(crate) fn replace<P: Protocol>(
     new_id: &StrBytes,
 ) {
     let Some(old) = group.members.get(old_id).cloned() else { return };
-    info!("[GroupId {}] Static member {new_id} takes the place of {old_id}", group.id);
+    info!("[GroupId {}] Static member {new_id} replaces {old_id}", group.id);
     let target = group.target(old_id);
     dismiss(ctx, group, old_id, &Refusal::fenced_instance(old_id, "", new_id));
     for record in P::member_tombstones(&group.id, old_id) {

@@ -33,7 +33,7 @@ pub(crate) fn leave<P: Protocol>(
         return Err(ErrorCode::CoordinatorLoadInProgress.into());
     }
     if sender.member_epoch == LEAVES_FOR_NOW {
-        info!("[GroupId {}] Static member {member_id} has left for now", group.id);
+        info!("[GroupId {}] Static member {member_id} temporarily left the group", group.id);
         leave_for_now(ctx, group, member_id);
     } else {
         info!("[GroupId {}] Member {member_id} has left the {} group", group.id, P::NAME);

@@ -197,20 +197,17 @@ mod tests {
         assert_eq!(joined.next(2, &parts_of(&[0, 1, 2]), None, nobody), None);
 
         let told = joined.next(4, &parts_of(&[1, 3]), None, |_, part| part != 3).unwrap();
-        assert_eq!(shown(&told), "2 Revoking [1@2] [0@2,2@2]");
+        assert_eq!(shown(&told), "2 UnrevokedPartitions [1@2] [0@2,2@2]");
         let still = told.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1, 2])), nobody);
         assert_eq!(still, None);
 
         let waits = told.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1])), |_, part| part != 3);
         let waits = waits.unwrap();
-        assert_eq!(shown(&waits), "4 Waiting [1@2] []");
+        assert_eq!(shown(&waits), "4 UnreleasedPartitions [1@2] []");
         assert_eq!(waits.epochs.previous, 2);
         let done = waits.next(4, &parts_of(&[1, 3]), None, nobody).unwrap();
         assert_eq!(shown(&done), "4 Stable [1@2,3@4] []");
-        assert_eq!(
-            done.epochs.previous, 2,
-            "the answer that led it to this epoch may still be lost"
-        );
+        assert_eq!(done.epochs.previous, 2, "the response with this epoch may still be lost");
     }
 
     #[test]
@@ -219,7 +216,7 @@ mod tests {
         let of = |parts| Progress::default().next(2, &parts_of(parts), None, nobody).unwrap();
         let told = of(&[0, 1]).next(3, &parts_of(&[1]), None, nobody).unwrap();
         let again = told.next(9, &parts_of(&[0]), Some(&parts_of(&[1])), nobody).unwrap();
-        assert_eq!(shown(&again), "3 Revoking [] [1@2]");
+        assert_eq!(shown(&again), "3 UnrevokedPartitions [] [1@2]");
         let back = again.next(9, &parts_of(&[0]), Some(&parts_of(&[])), nobody).unwrap();
         assert_eq!(shown(&back), "9 Stable [0@9] []");
     }

@@ -36,7 +36,7 @@ pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
 /// Looks whether what the group reads has changed, and whether a question is open that nobody works on.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
-        info!("[GroupId {}] What the share group reads has changed", group.id);
+        info!("[GroupId {}] The share group's subscribed topics changed", group.id);
         raise_epoch(ctx, group);
     }
     ask(ctx, group);

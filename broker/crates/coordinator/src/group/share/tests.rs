@@ -110,7 +110,7 @@ impl Coordinator {
         let event = Event::ShareHeartbeat(Token(0), beat);
         let out = self.machine.handle(self.now(), event);
         self.take(out);
-        self.answers.pop().expect("every heartbeat is answered once all is done")
+        self.answers.pop().expect("every heartbeat has a response after its tasks finish")
     }
 
     /// The coordinator that another broker loads from the log's bytes.
@@ -236,7 +236,7 @@ fn a_group_goes_on_where_an_operator_lets_it_begin() {
     coordinator.reload();
     assert_eq!(partitions(&coordinator.beat("a", 0)), Some(vec![0, 1]));
     let [Asked::Initialize { state_epoch, .. }] = coordinator.told[..] else {
-        panic!("it begins in the other partition alone: {:?}", coordinator.told)
+        panic!("only the other partition is initialized: {:?}", coordinator.told)
     };
     assert!(state_epoch > 2);
 }
@@ -286,9 +286,9 @@ fn members_begin_anew_after_a_deletion_that_was_cut_off() {
     let forget = Event::ForgetShares(Token(0), "g".into(), vec![Uuid::ONE], Deletion::Pending);
     let mut out = coordinator.machine.handle(coordinator.now(), forget);
     let (_, Answer::ShareStates(Ok((_, states)))) = &out.replies[0] else {
-        panic!("it is refused")
+        panic!("the deletion was rejected")
     };
-    assert_eq!(states.topics(), [Uuid::ONE].into(), "the next try finds it");
+    assert_eq!(states.topics(), [Uuid::ONE].into(), "a retry still finds the topic");
     coordinator.log.append(&mut out.records);
     coordinator.reload();
     coordinator.told.clear();

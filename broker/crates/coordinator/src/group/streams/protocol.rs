@@ -152,7 +152,7 @@ impl Protocol for Streams {
     fn check(group: &StreamsGroup) {
         for (task, holders) in &group.own.holders {
             let running = holders.values().filter(|role| **role == Role::Active).count();
-            assert!(running <= 1, "{task:?} runs once");
+            assert!(running <= 1, "{task:?} is active on at most one member");
         }
         let held = |member: &Member| {
             let progress = &member.progress;

@@ -157,8 +157,7 @@ fn copartition(
     counts: &mut BTreeMap<StrBytes, i32>,
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
 ) -> Result<(), Problem> {
-    let unknown =
-        || Problem::Invalid("A copartition group names a topic that is not there.".into());
+    let unknown = || Problem::Invalid("A copartition group refers to a nonexistent topic.".into());
     let place = |index: &i16| usize::try_from(*index).map_err(|_| unknown());
     let (mut external, mut internal) = (BTreeMap::new(), BTreeMap::new());
     for index in &group.source_topics {

@@ -24,7 +24,7 @@ async fn a_panic_fails_its_request_and_reloads_its_shard() {
     let mut joining = Box::pin(rig.join(&newcomer.member_id));
     tokio::select! {
         biased;
-        _ = &mut joining => panic!("the other member has not joined again"),
+        _ = &mut joining => panic!("the other member has not rejoined"),
         () = tokio::task::yield_now() => {}
     }
     let asker = panic_in_the_machine(&rig);
@@ -156,7 +156,7 @@ async fn a_log_that_is_always_busy_refuses_nobody() {
         let mut commit = Box::pin(commit_much(&rig));
         tokio::select! {
             biased;
-            error = &mut commit => panic!("answered before it is durable: {error}"),
+            error = &mut commit => panic!("responded before the batch was durable: {error}"),
             () = tokio::task::yield_now() => waiting.push_back(commit),
         }
         if waiting.len() > 4 {

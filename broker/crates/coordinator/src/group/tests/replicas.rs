@@ -8,10 +8,10 @@ async fn without_enough_replicas_writes_are_refused_and_the_shard_goes_on() {
     let log = new_log();
     let rig = Rig::start(&log).await;
     let member = rig.stable_member().await;
-    assert_eq!(rig.commit(1).await, ErrorCode::UnknownMemberId.code(), "only members may");
+    assert_eq!(rig.commit(1).await, ErrorCode::UnknownMemberId.code(), "only members may commit");
     log.set_short_of_replicas(true);
     assert_eq!(rig.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
-    assert_eq!(rig.list().await.error_code, 0, "it is not loaded again");
+    assert_eq!(rig.list().await.error_code, 0, "the shard is not reloaded");
     assert_eq!(rig.heartbeat(&member).await, 0);
     // The end of its session would have to be written.
     tokio::time::sleep(Duration::from_secs(11)).await;
@@ -50,7 +50,7 @@ async fn who_takes_over_answers_when_what_it_replayed_is_committed() {
     log.hold();
     let mut starting = Box::pin(Rig::start(&log));
     tokio::select! {
-        _ = &mut starting => panic!("answered from what may be taken back"),
+        _ = &mut starting => panic!("responded from uncommitted state"),
         () = tokio::time::sleep(Duration::from_secs(1)) => {}
     }
     assert!(log.release_one());

@@ -72,7 +72,11 @@ fn what_was_accepted_is_gone_and_what_was_released_comes_again() {
     );
     assert_eq!(partition.acknowledge(5, "a", &ack(0, 3, AckType::Accept)), Ok(Some(0)));
     assert_eq!(partition.acknowledge(5, "a", &ack(4, 5, AckType::Release)), Ok(Some(0)));
-    assert_eq!(partition.next_offset(5), Some(10), "nothing counts before it is written down");
+    assert_eq!(
+        partition.next_offset(5),
+        Some(10),
+        "acknowledgements take effect only after the write"
+    );
     let kept = write(&mut partition);
     assert_eq!((kept.start_offset, kept.complete_count), (4, 0));
     assert_eq!(kept.batches.len(), 1);

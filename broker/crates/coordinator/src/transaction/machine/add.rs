@@ -41,7 +41,7 @@ impl Machine {
             if let Err(TooLarge) = self.write_if_it_fits(out, &add.transactional_id, next) {
                 tracing::warn!(
                     transactional_id = %add.transactional_id,
-                    "A transaction gets no more partitions: message.max.bytes allows no larger record"
+                    "Cannot add more partitions to a transaction: its record would exceed message.max.bytes"
                 );
                 // As in Kafka. Clients abort the transaction.
                 return out.reply(token, Answer::Done(ErrorCode::UnknownServerError));

@@ -82,7 +82,11 @@ impl Machine {
         mut next: Transaction,
         decision: Decision,
     ) {
-        assert_eq!(next.state, TransactionState::Ongoing, "only what is open is decided");
+        assert_eq!(
+            next.state,
+            TransactionState::Ongoing,
+            "only an ongoing transaction can be prepared"
+        );
         next.state = TransactionState::Prepare(decision);
         next.updated_ms = now.wall_ms;
         out.orders.push(markers(id, &next, decision));
@@ -149,7 +153,7 @@ impl Machine {
         let mut next = known.into_owned();
         tracing::info!(
             transactional_id = %id, producer_id = next.producer.id, epoch = next.producer.epoch,
-            timeout_ms = next.timeout_ms, "A transaction is aborted: it was open for too long"
+            timeout_ms = next.timeout_ms, "Aborting a transaction that timed out"
         );
         next.fence();
         self.decide(now, out, id, next, Decision::Abort);

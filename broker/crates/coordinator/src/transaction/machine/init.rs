@@ -34,7 +34,7 @@ impl Machine {
         if next.state == TransactionState::Ongoing {
             tracing::info!(
                 transactional_id = %id, producer_id = next.producer.id, epoch = next.producer.epoch,
-                "The open transaction is aborted: its producer begins anew"
+                "Aborting the open transaction because a producer initialized its transactional ID"
             );
             next.fence();
             self.decide(now, out, &id, next, Decision::Abort);

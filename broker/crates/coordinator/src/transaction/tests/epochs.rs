@@ -175,7 +175,7 @@ fn who_is_late_with_the_last_epoch_gets_another_id() {
         let next = go_on();
         let Ok(Answer::Producer(Ok(next_producer))) = next else { panic!("{next:?}") };
         assert_eq!((next_producer.epoch, next_producer.id != producer.id), (0, true));
-        assert_eq!(go_on(), next, "its answer may have been lost");
+        assert_eq!(go_on(), next, "a retry gets the same response");
         assert_eq!(world.add(next_producer, 0), DONE);
         assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
     }
@@ -188,7 +188,7 @@ fn who_waits_in_vain_hears_as_whom_it_goes_on() {
     assert_eq!(world.add(producer, 0), DONE);
     let ending = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
     world.pass(MARKER_WAIT_MS);
-    let Some(Answer::Producer(Ok(next))) = world.answer(ending) else { panic!("no answer") };
+    let Some(Answer::Producer(Ok(next))) = world.answer(ending) else { panic!("no response") };
     assert_eq!((next.epoch, next.id != producer.id), (0, true));
     // Its next transaction waits for this one, and so does its end.
     let adding = world.add(next, 0).unwrap_err();

@@ -18,7 +18,7 @@ impl Mechanism for Trusting {
             return Ok(Step::Challenge(b"really?".to_vec()));
         };
         if message != "yes" {
-            return Err(Refusal::silent("he does not stand by it"));
+            return Err(Refusal::silent("the client did not confirm"));
         }
         let login = Login {
             principal: Principal::user(name),

@@ -49,15 +49,20 @@ impl ScramClient {
 
     /// Proves to know the password, to a server that has said with which salt.
     pub fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), String> {
-        let challenge = ServerFirst::parse(challenge).ok_or("it sent no SCRAM challenge")?;
+        let challenge =
+            ServerFirst::parse(challenge).ok_or("the server sent a malformed SCRAM challenge")?;
         if !challenge.nonce.starts_with(&self.nonce) || challenge.nonce == self.nonce {
-            return Err("its SCRAM challenge belongs to another exchange".to_owned());
+            return Err("the server's SCRAM challenge has the wrong nonce".to_owned());
         }
         let is_sane =
             (ScramMechanism::ITERATIONS_MIN..=ITERATIONS_MAX).contains(&challenge.iterations);
         let iterations = NonZeroU32::new(challenge.iterations).filter(|_| is_sane);
-        let iterations = iterations
-            .ok_or_else(|| format!("it wants {} SCRAM iterations", challenge.iterations))?;
+        let iterations = iterations.ok_or_else(|| {
+            format!(
+                "the server requested {} SCRAM iterations, which is out of range",
+                challenge.iterations
+            )
+        })?;
         let mechanism = self.mechanism;
         let salted = mechanism.salted_password(&self.password, &challenge.salt, iterations);
         let without_proof = messages::client_final_without_proof(GS2_HEADER, &challenge.nonce);

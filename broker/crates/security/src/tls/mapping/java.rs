@@ -44,20 +44,20 @@ pub(super) fn replace(
     let mut letters = replacement.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {
-            '\\' => out.push(letters.next().ok_or("a letter is missing behind its last \\")?),
+            '\\' => out.push(letters.next().ok_or("it ends with an unescaped \\")?),
             '$' if letters.next_if_eq(&'{').is_some() => {
                 let name: String = letters.by_ref().take_while(|letter| *letter != '}').collect();
                 if !expression.capture_names().flatten().any(|known| known == name) {
-                    return Err("it names a group that the expression does not have");
+                    return Err("it refers to a group that the expression does not have");
                 }
                 out.push_str(found.name(&name).map_or("", |group| group.as_str()));
             }
             '$' => {
                 let digit = |letter: char| letter.to_digit(10).map(|digit| digit as usize);
                 let first = letters.next().and_then(digit);
-                let mut group = first.ok_or("a number is missing behind $")?;
+                let mut group = first.ok_or("expected a group number after $")?;
                 if group >= found.len() {
-                    return Err("it names a group that the expression does not have");
+                    return Err("it refers to a group that the expression does not have");
                 }
                 while let Some(next) = letters.peek().copied().and_then(digit) {
                     if group * 10 + next >= found.len() {

@@ -66,7 +66,7 @@ pub(super) fn read(
 }
 
 fn cut() -> StoreError {
-    StoreError::Damaged("its end is missing".to_owned())
+    StoreError::Damaged("it is truncated".to_owned())
 }
 
 impl<'a> Reader<'a> {

@@ -35,7 +35,7 @@ fn pem_has_many_forms() {
     }
     assert_eq!(
         read(pem.replace("-----END CERT", "")).unwrap_err().to_string(),
-        "it is damaged: the line -----END CERTIFICATE----- is missing"
+        "it is corrupt: the line -----END CERTIFICATE----- is missing"
     );
     assert!(matches!(read(pem.replace("MII", "M!I")), Err(StoreError::Damaged(_))));
 }

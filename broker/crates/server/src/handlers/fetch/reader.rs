@@ -145,7 +145,7 @@ impl Follower {
         if let Err(error) = partition.follower_fetched(log, fetch) {
             tracing::debug!(
                 partition = %partition.topic_partition(), broker_id,
-                "A follower's fetch does not count: {error}"
+                "Ignored a follower's fetch offset: {error}"
             );
         }
     }

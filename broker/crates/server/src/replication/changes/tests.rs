@@ -74,15 +74,15 @@ fn every_change_of_leader_has_a_reason() {
     };
     let (moved, grown) = (replicas(&[3, 1]), replicas(&[1, 2, 3, 4]));
     for (leader, records, why) in [
-        (1, vec![fenced], "broker 2 does not answer the controller"),
-        (1, vec![changed(stops)], "broker 2 shuts down"),
+        (1, vec![fenced], "broker 2 was fenced"),
+        (1, vec![changed(stops)], "broker 2 is shutting down"),
         (1, vec![broker(2, 9)], "broker 2 has restarted"),
         (1, vec![changed(no_directory)], "broker 2 has lost a log directory"),
-        (2, vec![grown], "as before, and the replicas are others"),
-        (3, vec![moved], "broker 2 has no replica any more"),
-        (1, vec![], "it is the preferred leader, before it was broker 2"),
-        (3, vec![], "it was elected, before it was broker 2"),
-        (2, vec![], "as before, in a new epoch"),
+        (2, vec![grown], "same leader, new replica set"),
+        (3, vec![moved], "broker 2 is no longer a replica"),
+        (1, vec![], "preferred leader election, the previous leader was broker 2"),
+        (3, vec![], "leader election, the previous leader was broker 2"),
+        (2, vec![], "same leader, new epoch"),
     ] {
         assert_eq!(cause(leader, records), why);
     }

@@ -91,13 +91,13 @@ mod tests {
         };
         let caught_up = (0..50).map(|number| change(Level::INFO, "broker 3 has caught up", number));
         let others =
-            [change(Level::INFO, "broker 2 lags", 50), change(Level::WARN, "Nobody leads", 51)];
+            [change(Level::INFO, "broker 2 lags", 50), change(Level::WARN, "No leader", 51)];
         let lines = by_what(caught_up.chain(others));
         let said = lines.iter().map(|same| (same.len(), &*same[0].what, examples(same)));
         assert_eq!(
             said.collect::<Vec<_>>(),
             [
-                (1, "Nobody leads", "t-51".to_owned()),
+                (1, "No leader", "t-51".to_owned()),
                 (1, "broker 2 lags", "t-50".to_owned()),
                 (50, "broker 3 has caught up", "t-0, t-1, t-2".to_owned()),
             ]

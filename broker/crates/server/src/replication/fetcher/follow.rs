@@ -75,7 +75,7 @@ impl Partition {
                 let (end, committed) = (own.end, log.high_watermark());
                 tracing::info!(
                     partition = %self.topic_partition(), epoch, end, committed,
-                    "Cutting to offset {to}, where the leader's log differs"
+                    "Truncating to offset {to}, where the log diverges from the leader's"
                 );
                 Followup::Truncate { to }
             }
@@ -87,7 +87,8 @@ impl Partition {
     fn start_at(&self, log: &Arc<Log>, offset: i64, epoch: i32) -> Followup {
         tracing::warn!(
             partition = %self.topic_partition(), epoch, end = log.log_end_offset(),
-            "Beginning anew at offset {offset}: the leader has nothing that continues this log"
+            "Truncating the log fully and starting at offset {offset}: it does not overlap with \
+             the leader's log"
         );
         let emptied = Arc::clone(log);
         let empty = move || emptied.truncate_fully_and_start_at(offset, epoch);
@@ -95,7 +96,7 @@ impl Partition {
             Some(Ok(())) => Followup::GoOn,
             None => Followup::Pause(REST),
             Some(Err(error)) => {
-                tracing::error!(partition = %self.topic_partition(), "Cannot be emptied: {error}");
+                tracing::error!(partition = %self.topic_partition(), "Failed to truncate the log fully: {error}");
                 Followup::Pause(REST)
             }
         }
@@ -114,7 +115,7 @@ impl Partition {
         match log.append_as_follower(records, epoch, now_ms) {
             Ok(_) => Followup::GoOn,
             Err(error) => {
-                tracing::warn!(partition = %self.topic_partition(), epoch, "Not replicated: {error}");
+                tracing::warn!(partition = %self.topic_partition(), epoch, "Failed to append records from the leader: {error}");
                 Followup::Pause(REST)
             }
         }
@@ -127,6 +128,6 @@ fn follow_log_start(log: &Log, leaders: i64) {
         && leaders <= log.high_watermark()
         && let Err(error) = log.delete_records_before(leaders)
     {
-        tracing::warn!(log = %log.topic_partition(), "The log start stays: {error}");
+        tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
     }
 }

@@ -112,7 +112,7 @@ impl Link {
                 }
                 Some(response) => {
                     let code = ErrorCode::from_code(response.error_code);
-                    tracing::debug!(source = ?self.source, ?code, "The fetch session begins anew");
+                    tracing::debug!(source = ?self.source, ?code, "Resetting the fetch session");
                     self.session.begin_anew(self.followed.keys().copied());
                 }
                 None => {
@@ -186,7 +186,7 @@ impl Link {
                     return None;
                 }
                 Err(_) if leaders_epoch() != asked => {
-                    tracing::debug!(leader, "The process that was asked is no more");
+                    tracing::debug!(leader, "The leader restarted during a fetch");
                     return None;
                 }
                 // A new connection notices the end of the fault sooner than TCP's retransmissions do.
@@ -333,7 +333,7 @@ impl Link {
                         failed.remove(log.topic_partition());
                     }
                     Err(error) => {
-                        tracing::error!(partition = %log.topic_partition(), "Cannot be cut: {error}");
+                        tracing::error!(partition = %log.topic_partition(), "Failed to truncate the log: {error}");
                     }
                 }
             }

@@ -81,7 +81,11 @@ fn below_min_isr_the_high_watermark_stands_still() {
     scene.confirm(2, &[0, 1, 2], 1);
     scene.fetch(1, 30, 1);
     scene.fetch(2, 30, 1);
-    assert_eq!(scene.committed(1), Committed::UpTo(30), "no more are asked for than there are");
+    assert_eq!(
+        scene.committed(1),
+        Committed::UpTo(30),
+        "min ISR is capped at the number of replicas"
+    );
 }
 
 /// The controller has other settings than this broker, or knows of a change before it.
@@ -129,8 +133,8 @@ fn a_follower_joins_a_leader_that_never_rests() {
     scene.fetch(1, 5, 1);
     scene.log = LeaderLog { end: 14, high_watermark: 14 };
     scene.fetch(1, 10, 2);
-    assert_eq!(scene.committed(2), Committed::Alone { limit: 14 }, "1 keeps up");
-    assert_eq!(scene.proposed(2), None, "it lacks what is committed");
+    assert_eq!(scene.committed(2), Committed::Alone { limit: 14 }, "broker 1 is caught up");
+    assert_eq!(scene.proposed(2), None, "broker 1 lacks committed records");
     scene.log.end = 18;
     scene.fetch(1, 14, 3);
     assert_eq!(scene.proposed(3), Some(vec![0, 1]));
@@ -182,7 +186,7 @@ fn a_proposal_whose_answer_was_lost_may_have_been_taken() {
     // Long after the follower was seen last.
     let later = LAG_MAX_MS;
     assert_eq!(scene.committed(later), Committed::Alone { limit: 10 });
-    assert_eq!(scene.proposed(later), Some(vec![0, 1]), "the same once more");
+    assert_eq!(scene.proposed(later), Some(vec![0, 1]), "the same proposal is retried");
     // The controller has it: only the metadata ends the wait.
     scene.leader.answered(1, Answer::Outdated, later);
     assert_eq!(scene.committed(later), Committed::Alone { limit: 10 });

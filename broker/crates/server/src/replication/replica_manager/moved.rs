@@ -45,8 +45,9 @@ impl ReplicaManager {
             if image.last_applied.history() > 0 {
                 tracing::warn!(
                     %partition, path = %moved.path.display(),
-                    "Other brokers have this partition. Its log is kept, because the cluster has lost metadata \
-                     once ('barnabas storage only-voter'): delete it if they have all records"
+                    "This partition is assigned to other brokers. Its log is kept, because the \
+                     cluster has lost metadata before ('barnabas storage only-voter'). Delete it \
+                     if the other replicas have all records"
                 );
                 continue;
             }

@@ -243,7 +243,7 @@ impl World {
         self.wait_until("the cluster does not recover", || self.unrecovered()).await?;
         let writes = timeout(RECOVERY_MAX, clients::write_once_more(self)).await;
         writes.map_err(|_| "writes fail after the faults have ended")?;
-        self.wait_until("the cluster does not settle", || self.unrecovered()).await?;
+        self.wait_until("the cluster does not converge", || self.unrecovered()).await?;
         self.check_history()?;
 
         let history = self.history.borrow();

@@ -125,7 +125,7 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
         if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
             && let Err(error) = broker.controller().submit(Command::RemoveExpiredTokens).await
         {
-            tracing::warn!("Delegation tokens that have expired are not removed yet: {error}");
+            tracing::warn!("Failed to remove expired delegation tokens: {error}");
         }
     }
 }
@@ -193,11 +193,11 @@ pub(super) fn start_cleaner(
             thread::Builder::new().name("log-cleaner-settings".to_owned()).spawn(move || {
                 let Some(logs) = logs.upgrade() else { return };
                 if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
-                    tracing::error!(%error, "Cannot start the log cleaner with its new settings");
+                    tracing::error!(%error, "Failed to restart the log cleaner with its new configs");
                 }
             });
         if let Err(error) = followed {
-            tracing::error!(%error, "Cannot give the log cleaner its new settings");
+            tracing::error!(%error, "Failed to spawn the thread that reconfigures the log cleaner");
         }
     }));
     Ok(())

@@ -43,7 +43,7 @@ pub(super) async fn join_voters(controller: ControllerHandle) {
     // The quorum itself replaces a voter that has this node ID and an older directory ID.
     let has_my_id = |voter: &Voter| voter.node_id == me.node_id;
     while !controller.image().voters.voters.iter().any(has_my_id) {
-        tracing::info!("Asking the active controller to add this node to the voters");
+        tracing::info!("Requesting that the active controller add this node to the voters");
         let result = controller.submit(Command::ChangeVoters(VoterChange::Add(me))).await;
         if matches!(result, Err(ControllerError::Stopped(_))) {
             return;

@@ -99,13 +99,12 @@ fn bind_all(
         let is_local = listener.addresses().iter().all(|address| address.ip().is_loopback());
         if !is_local && protocol == SecurityProtocol::Plaintext {
             let danger = match kind {
-                ListenerKind::Controller => "change all metadata and end this node",
-                ListenerKind::Broker => "read and write everything",
+                ListenerKind::Controller => "change all metadata and shut down this node",
+                ListenerKind::Broker => "read and write all data",
             };
             tracing::warn!(
                 listener = %endpoint,
-                "This listener is PLAINTEXT and open to other machines: anybody who reaches it can \
-                 {danger}"
+                "This listener is PLAINTEXT and open to other machines: any client that reaches it can {danger}"
             );
         }
         listeners.push(listener);
@@ -170,6 +169,6 @@ pub(super) fn say_ready(
         report.logs,
     );
     if let Some(address) = page.first() {
-        tracing::info!("In a browser: {address}");
+        tracing::info!("Web console: {address}");
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn open_logs(
         tracing::error!(%partition, path = %failed.path.display(), "Log is offline: {}", failed.reason);
     }
     for folder in &report.unknown_folders {
-        tracing::warn!(path = %folder.display(), "This folder is no partition's and is left alone");
+        tracing::warn!(path = %folder.display(), "Ignoring a directory that does not belong to any partition");
     }
     Ok((logs, report))
 }
@@ -109,7 +109,7 @@ pub(super) fn report_strays(logs: &LogManager, broker: &Broker) {
     for stray in logs.strays(is_known) {
         tracing::warn!(
             partition = %stray.partition, path = %stray.path.display(),
-            "This log belongs to no topic that the cluster knows: it is kept and not served"
+            "This log belongs to no topic that the cluster knows, so it is kept but not served"
         );
     }
 }

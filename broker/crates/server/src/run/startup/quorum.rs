@@ -98,7 +98,7 @@ impl Quorum {
             };
             match find_cluster(newcomer, &identity, &peers, listeners, authorizer).await {
                 Formation::Found(Membership { cluster_id, voters }) => {
-                    tracing::info!(%cluster_id, "This node founds the cluster");
+                    tracing::info!(%cluster_id, "This node creates a new cluster");
                     identity.belong_to(cluster_id);
                     part = Part::Founder(voters);
                 }

@@ -42,7 +42,7 @@ async fn a_record_that_is_too_large_to_be_copied_has_a_letter_that_says_where_it
         |header: &Header<'_>| header.value == Some(&b"Offset rejected by client."[..]);
     assert_eq!(letter.headers.filter(is_rejected).count(), 1);
     assert_eq!((letter.value, letter.headers.count()), (None, 6));
-    assert_eq!(letter.key, Some(&b"t-0@0"[..]), "a compacted topic takes none without");
+    assert_eq!(letter.key, Some(&b"t-0@0"[..]), "a compacted topic requires a key");
     node.stop().await;
 }
 

@@ -81,14 +81,14 @@ impl Waits {
         let Some(open) = transaction_of(&coordinators, producer_id).await else {
             return tracing::warn!(
                 %group, offset, producer_id,
-                "A group waits for its offsets: a transaction that commits some of them is open, and no \
-                 broker knows it (see barnabas txn open)"
+                "A group's offsets are blocked by an open transaction that no coordinator knows. \
+                 Run `barnabas txn open`"
             );
         };
         tracing::warn!(
             %group, offset, transactional_id = %open.transactional_id, producer_id,
             state = %open.transaction_state, aborted_in_s = seconds_left(&open, now_ms, grace_ms),
-            "A group waits for its offsets: a transaction that commits some of them is open"
+            "A group's offsets are blocked by an open transaction"
         );
     }
 }

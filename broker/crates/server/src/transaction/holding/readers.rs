@@ -191,7 +191,7 @@ impl Waits {
                     transactional_id = %open.transactional_id, producer_id,
                     open_for_s = open_ms / 1000,
                     aborted_in_s = seconds_left(open, self.now_ms, self.grace_ms),
-                    "A reader of what is committed waits for the end of a transaction"
+                    "A read_committed consumer is blocked by an open transaction"
                 );
             }
         }
@@ -199,8 +199,8 @@ impl Waits {
             self.standing.learn(&hanging, &Holder { producer_id, transactional_id: None });
             tracing::warn!(
                 client_id = %self.client_id, %partition, partitions = hanging.len(), producer_id,
-                "A reader of what is committed waits for the end of a transaction that no coordinator which \
-                 answers knows there (see barnabas txn open)"
+                "A read_committed consumer is blocked by a transaction that no reachable \
+                 coordinator knows for this partition. Run `barnabas txn open`"
             );
         }
     }
@@ -223,8 +223,8 @@ pub fn held_back(out: &mut Exposition, held: &HeldPartition) {
         ("transactional_id", holder.transactional_id.as_deref().unwrap_or_default()),
         ("producer_id", &*holder.producer_id.to_string()),
     ];
-    let help = "For how long consumers with read_committed have been waiting for the end of a transaction, where \
-                that takes more than 5 s. Without a transactional id it hangs: no coordinator ends it.";
+    let help = "How long read_committed consumers have been blocked by an open transaction, if more than \
+         5 s. A transaction without a transactional id is hanging: no coordinator will end it.";
     out.gauge("barnabas_readers_held_back_seconds", help, &labels, waited.as_secs_f64());
 }
 

@@ -157,10 +157,10 @@ proptest! {
         let available = wanted.iter().map(rack).collect::<HashSet<_>>().len();
         for (partition, replicas) in &after {
             let ids: BTreeSet<i32> = replicas.iter().copied().collect();
-            prop_assert_eq!(ids.len(), now[partition].len(), "each once, and as many");
+            prop_assert_eq!(ids.len(), now[partition].len(), "replicas must be distinct and keep their count");
             prop_assert!(ids.iter().all(|id| wanted.contains(id)));
             let on = ids.iter().map(rack).collect::<HashSet<_>>().len();
-            prop_assert_eq!(on, available.min(ids.len()), "as many racks as there are");
+            prop_assert_eq!(on, available.min(ids.len()), "replicas must span as many racks as possible");
         }
         if !has_racks {
             let (least, most) = range(&after, &wanted, holds);

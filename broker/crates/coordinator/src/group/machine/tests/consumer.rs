@@ -284,7 +284,7 @@ impl Consumer {
             },
             Answer::Heartbeat(response) => self.refused(error(response.error_code)),
             Answer::ConsumerHeartbeat(response) => self.beaten(response, image),
-            other => panic!("nobody has asked for {other:?}"),
+            other => panic!("unexpected response {other:?}"),
         }
     }
 
@@ -335,7 +335,7 @@ impl Consumer {
                 self.reads.clear();
                 self.rejoin();
             }
-            other => panic!("{other:?} ends a consumer"),
+            other => panic!("{other:?} is fatal for a consumer"),
         }
     }
 
@@ -365,7 +365,7 @@ impl Consumer {
             }
             // Its old self has yet to be given up, or an older heartbeat was late: it tries again.
             ErrorCode::UnreleasedInstanceId | ErrorCode::CoordinatorLoadInProgress => {}
-            other => panic!("{other:?} ends a consumer"),
+            other => panic!("{other:?} is fatal for a consumer"),
         }
     }
 }

@@ -313,7 +313,7 @@ impl World {
         assert_eq!(read.iter().copied().collect::<BTreeSet<_>>(), wanted);
         assert_eq!(read.len(), wanted.len(), "each is read once");
         let Some(Group::Consumer(group)) = self.machine.groups.get("g") else {
-            panic!("the group is there")
+            panic!("the group is missing")
         };
         assert_eq!(group.state().name(), "Stable");
         assert!(self.consumers.iter().all(|consumer| consumer.epoch == group.epochs.assignment));

@@ -211,7 +211,7 @@ impl World {
         }
         let all = places(&self.image);
         if readers.keys().ne(&all) || readers.values().any(|count| *count != 1) {
-            return Err(format!("{all:?} are read so often: {readers:?}"));
+            return Err(format!("expected one owner for each of {all:?}, found {readers:?}"));
         }
         Ok(())
     }

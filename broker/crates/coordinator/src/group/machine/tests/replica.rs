@@ -59,7 +59,7 @@ impl Replica {
                     assert_eq!(live_group.recorded(), replayed.recorded());
                     continue;
                 }
-                _ => panic!("{group_id} is of two kinds"),
+                _ => panic!("{group_id} has different types in the two machines"),
             };
             let is_at_rest = matches!(live_group.state, GroupState::Stable | GroupState::Empty);
             if is_at_rest && self.written_groups.contains(group_id) {

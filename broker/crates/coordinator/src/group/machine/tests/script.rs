@@ -38,7 +38,7 @@ pub(super) fn check(name: &str) {
         fs::write(&path, played).unwrap();
         return;
     }
-    assert!(played == script, "{} now plays as:\n{played}", path.display());
+    assert!(played == script, "{} has different output:\n{played}", path.display());
 }
 
 pub(super) fn assert_all_listed(names: &[&str]) {
@@ -194,14 +194,14 @@ impl World {
 
     fn show(&mut self, outcome: &Outcome) -> String {
         for (token, _) in &outcome.replies {
-            assert!(self.waiting.remove(&token.0), "#{} is answered once", token.0);
+            assert!(self.waiting.remove(&token.0), "#{} has a second response", token.0);
         }
         self.replica.follow(&self.machine, outcome);
         let mut shown = show::outcome(outcome);
         for order in &outcome.orders {
             // The assignor answers at once.
             let Order { group_id, epoch, question } = order.clone();
-            shown += &format!("  the assignor is asked about epoch {epoch}\n");
+            shown += &format!("  the assignor runs for epoch {epoch}\n");
             let solution = Some(question.solve(|_, _| true));
             shown += &self.handle(Event::Solved { group_id, epoch, solution });
         }

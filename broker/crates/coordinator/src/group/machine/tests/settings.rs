@@ -80,7 +80,7 @@ fn consumer_groups_keep_to_their_settings() {
 /// What is the same for all the newer protocols is shown with the consumer's.
 #[test]
 fn groups_keep_their_assignments_for_as_long_as_is_set() {
-    const ASKED: &str = "the assignor is asked";
+    const ASKED: &str = "the assignor runs";
     for protocol in ["consumer", "share", "streams"] {
         let set = |bound, ms| format!("group.{protocol}.{bound}assignment.interval.ms={ms}\n");
         let config = configured(&(set("", 5_000) + &set("min.", 2_000) + &set("max.", 8_000)));
@@ -124,6 +124,6 @@ fn an_assignment_interval_that_is_set_to_kafkas_default_is_honoured() {
         let mut world = world(properties);
         world.run("beat a topics=t");
         let second_join = world.run("beat b topics=t");
-        assert_eq!(second_join.contains("the assignor is asked"), !is_delayed, "{properties}");
+        assert_eq!(second_join.contains("the assignor runs"), !is_delayed, "{properties}");
     }
 }

@@ -216,7 +216,7 @@ impl World {
             let solution = Some(question.solve(|_, _| true));
             self.handle(Event::Solved { group_id, epoch, solution });
         }
-        let response = self.answers.remove(&token).expect("the assignor has answered");
+        let response = self.answers.remove(&token).expect("the heartbeat has a response");
         if is_heard {
             self.hear(who, &response);
         } else {
@@ -264,7 +264,7 @@ impl World {
 
     fn assert_converged(&self) {
         let Some(Group::Streams(group)) = self.machine.groups.get("g") else {
-            panic!("the group is there")
+            panic!("the group is missing")
         };
         assert_eq!(group.state().name(), "Stable");
         let count = |role, part: &str| {

@@ -83,7 +83,10 @@ impl World {
         for lost in self.partition.take_given_up() {
             self.burying.extend(lost.is_kept.then_some(lost));
             for offset in lost.first..=lost.last {
-                assert!(!self.accepted.contains(&offset), "{offset} was accepted and is given up");
+                assert!(
+                    !self.accepted.contains(&offset),
+                    "{offset} was accepted and then archived"
+                );
                 self.given_up.insert(offset);
             }
         }
@@ -100,10 +103,16 @@ impl World {
         let until_ms = self.now_ms + self.settings.lock_ms;
         for got in self.partition.acquire(self.now_ms, &asked, from, &read) {
             for offset in got.first..=got.last {
-                assert!(!self.accepted.contains(&offset), "{offset} was accepted and comes again");
-                assert!(!self.given_up.contains(&offset), "{offset} was given up and comes again");
+                assert!(
+                    !self.accepted.contains(&offset),
+                    "{offset} was accepted and then redelivered"
+                );
+                assert!(
+                    !self.given_up.contains(&offset),
+                    "{offset} was archived and then redelivered"
+                );
                 let before = self.locks.insert(offset, (member, until_ms));
-                assert_eq!(before, None, "{offset} is with two members");
+                assert_eq!(before, None, "{offset} is held by two members");
             }
         }
         assert!(self.partition.next_deadline().is_none_or(|at_ms| at_ms <= until_ms));
@@ -216,10 +225,10 @@ fn play(seed: u64, settings: Settings) {
         world.now_ms = world.partition.next_deadline().unwrap_or(0).max(world.now_ms);
         world.partition.on_time(world.now_ms);
     }
-    assert_eq!(world.partition.start(), RECORDS, "seed {seed}: somebody has a record for ever");
+    assert_eq!(world.partition.start(), RECORDS, "seed {seed}: a record is never completed");
     if settings.has_dead_letters {
         let lost = (0..RECORDS).find(|offset| !world.accounted.contains(offset));
-        assert_eq!(lost, None, "seed {seed}: neither accepted nor a dead letter");
+        assert_eq!(lost, None, "seed {seed}: a record is neither accepted nor in the DLQ");
     }
 }
 

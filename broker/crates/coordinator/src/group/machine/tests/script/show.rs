@@ -65,7 +65,7 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
         Key::ConsumerGroupTargetAssignmentMetadata(key) => ("assignment", key.group_id.to_string()),
         Key::ConsumerGroupMemberMetadata(key) => ("member", key.member_id.to_string()),
         Key::ConsumerGroupTargetAssignmentMember(key) => ("target", key.member_id.to_string()),
-        Key::ConsumerGroupCurrentMemberAssignment(key) => ("progress", key.member_id.to_string()),
+        Key::ConsumerGroupCurrentMemberAssignment(key) => ("current", key.member_id.to_string()),
         other => ("record", format!("{other:?}")),
     };
     let says = match value {
@@ -90,7 +90,7 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
             let (epoch, before) = (value.member_epoch, value.previous_member_epoch);
             let has = list(&value.assigned_partitions);
             let gives_up = list(&value.partitions_pending_revocation);
-            format!("epoch {epoch} after {before} state {} {has} gives up {gives_up}", value.state)
+            format!("epoch {epoch} after {before} state {} {has} revoking {gives_up}", value.state)
         }
         Some(other) => format!("{other:?}"),
     };
@@ -151,7 +151,7 @@ fn show_answer(answer: &Answer) -> String {
         Answer::OffsetCommit(_) | Answer::OffsetFetch(_) | Answer::OffsetDelete(_) => {
             show_offsets(answer)
         }
-        Answer::Unverified(_) => "not before the coordinator was asked".to_owned(),
+        Answer::Unverified(_) => "needs verification".to_owned(),
         // `share/tests.rs` speaks with share groups.
         Answer::ShareHeartbeat(_) | Answer::DescribeShares(_) | Answer::ShareStates(_) => {
             format!("{answer:?}")
@@ -256,7 +256,10 @@ fn show_view(answer: &Answer) -> String {
                     parts(topics.map(|topic| (topic.topic_id, topic.partitions.as_slice())))
                 };
                 let (has, gets) = (list(&member.assignment), list(&member.target_assignment));
-                format!("{} epoch {} has {has} gets {gets}", member.member_id, member.member_epoch)
+                format!(
+                    "{} epoch {} assigned {has} target {gets}",
+                    member.member_id, member.member_epoch
+                )
             });
             let error = error(group.error_code);
             format!("describe {id}: {error} {state} {epoch}/{assignment} {}", join(members))
