@@ -1,4 +1,4 @@
-//! Generates the messages from the files in `schema/`, whose form `build/parse.rs` explains.
+//! Generates the message types from the files in `schema/`. `build/parse.rs` describes their format.
 
 #![allow(unreachable_pub, reason = "a build script has no users")]
 
@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The schemas of a folder, by file name.
+/// Parses the schemas in a directory, sorted by file name.
 fn read_schemas(folder: &str) -> Result<Vec<Schema>, Box<dyn Error>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(Path::new("schema").join(folder))? {

@@ -1,12 +1,11 @@
 //! The command line.
 //!
-//! `barnabas` alone runs one node with no configuration at all; `barnabas server` reads a file and
-//! the environment; `barnabas health` asks a running node whether it is alive or ready;
-//! `barnabas topic`, `group`, `config` and `txn` look after a cluster, `barnabas cluster` after all its nodes
-//! together, `barnabas acl`, `user` and `quota` after who may do what;
-//! `barnabas storage` works on the directories of a node that is stopped. Data goes to stdout,
-//! everything else to stderr. Exit codes: 0 fine, 1 failed, 2 wrong usage, 3 something is
-//! wrong that was looked for.
+//! `barnabas` without arguments runs a single node with no configuration, and `barnabas server` configures one from a
+//! file and the environment. Most other commands manage a running cluster. `barnabas storage` works on the directories
+//! of a stopped node.
+//!
+//! Data goes to stdout and everything else to stderr. The exit code is 0 for success, 1 for failure, 2 for invalid
+//! usage and 3 if a check found a problem.
 
 mod access;
 mod acl;
@@ -67,7 +66,7 @@ use self::user::UserCommand;
 
 pub use self::once::Once;
 
-/// The Kafka release whose protocol, tools and configuration this one follows.
+/// The Kafka release whose protocol, tools and configuration Barnabas follows.
 pub const KAFKA_VERSION: &str = "4.4.0";
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (speaks the protocol of Kafka 4.4.0)");
@@ -84,8 +83,8 @@ const EXAMPLES: &str = "Examples:\n  barnabas\n      Run a single node on localh
 
 /// A Kafka-compatible message broker in one small binary.
 ///
-/// Without a command it runs one node that asks for no configuration: it listens on localhost:9092,
-/// keeps its data in ./barnabas-data and formats that directory itself.
+/// Without a command, runs a single node that needs no configuration: it listens on localhost:9092, stores its data in
+/// ./barnabas-data and formats that directory automatically.
 #[derive(Debug, Parser)]
 #[command(name = "barnabas", version = VERSION, after_help = EXAMPLES)]
 struct Cli {
@@ -95,94 +94,94 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a node as a server.properties file and KAFKA_* variables say.
+    /// Run a node configured by a server.properties file and KAFKA_* variables.
     ///
-    /// Settings are layered: --override beats KAFKA_* variables, these beat the file, the file
-    /// beats the built-in settings. The keys are Kafka's.
+    /// The config keys are the same as Kafka's. The order of precedence is --override, KAFKA_* variables, the file, and
+    /// then the defaults.
     Server(ServerArgs),
-    /// Ask a running node whether it is alive, or ready for clients; the exit code says so.
+    /// Check whether a running node is alive or ready for clients.
     ///
-    /// Made for health checks of containers and services. Alive is a node that answers, also while it
-    /// waits for the other nodes of its cluster or has lost them; one that hangs is not.
+    /// Intended for container and service health checks: the exit code is the result. A node is alive if it responds,
+    /// even while it is waiting for the rest of its cluster or has lost contact with it.
     Health(HealthArgs),
-    /// Make, change, list and delete topics.
+    /// Create, alter, list and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Look at groups of consumers, and have them go on somewhere else.
+    /// Inspect consumer groups and reset their offsets.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Look at configs and change them, or find out what a key does.
+    /// Show, change and explain configs.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Write records to a topic: lines, files or JSON.
+    /// Produce records to a topic from lines, files or JSON.
     ///
-    /// Exit code 0 means that the cluster has acknowledged every record. Each is written once, and those of a
-    /// partition in the order in which they were read.
+    /// Exit code 0 means that the cluster acknowledged every record. Each record is written exactly once, and the input
+    /// order is preserved within each partition.
     Produce(ProduceArgs),
-    /// Read records of a topic: those that are there, or those that come.
+    /// Consume existing or new records from a topic.
     Consume(ConsumeArgs),
-    /// Find out how fast a cluster writes and reads, from here.
+    /// Benchmark a cluster's produce and consume performance from this machine.
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Make a key and a certificate for TLS, with an authority of your own.
+    /// Create a TLS key and certificate, signed by your own certificate authority (CA).
     ///
-    /// The authority is ca.pem, which clients trust, with ca.key, beside the file; both are made at the
-    /// first time. Whoever has ca.key can pass for anybody.
+    /// The first run creates the CA as ca.pem and ca.key next to the output file. Clients trust ca.pem. Keep ca.key
+    /// secret, because it can sign a certificate for any identity.
     Certificate(CertificateArgs),
-    /// Find out what is wrong with a cluster, a node's file or its machine, and what mends it.
+    /// Diagnose problems with a cluster, a config file or this machine, and suggest fixes.
     ///
-    /// Run it where your clients run, with -b as they have it: it tries every address that the brokers tell them.
-    /// Exit code 3 means that something is wrong; advice alone leaves it at 0.
+    /// Run it where your clients run, with the same -b address: it tests every address that the brokers advertise. The
+    /// exit code is 3 if a problem was found, and 0 if there is only advice.
     Doctor(DoctorArgs),
-    /// Look after the nodes of a cluster together, by asking any of them.
+    /// Inspect and manage the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Say who may do what, or find out why somebody may not.
+    /// Manage ACLs and explain authorization decisions.
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Say who logs in with a password.
+    /// Manage SCRAM users.
     #[command(subcommand)]
     User(UserCommand),
-    /// Say how much users, clients and addresses may do.
+    /// Manage quotas for users, client IDs and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Look at transactions, and end those that keep others from reading.
+    /// Inspect transactions and abort those that block consumers.
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Look into the files of logs: show them, or check every byte.
+    /// Dump or verify log files.
     #[command(subcommand)]
     Log(LogCommand),
-    /// Work on log directories as a whole.
+    /// Manage log directories.
     #[command(subcommand)]
     Storage(StorageCommand),
-    /// Write what a shell needs to complete these commands and their options by Tab.
+    /// Generate a shell completion script.
     Completions(CompletionsArgs),
-    /// Write manual pages, one for each command.
+    /// Generate a man page for each command.
     Man(ManArgs),
-    /// One of Kafka's tools, which has a syntax of its own.
+    /// A `kafka-*.sh` tool, which parses its own arguments.
     #[command(skip)]
     KafkaTool(kafka_tools::Call),
 }
 
 #[derive(Debug, Args)]
 struct ServerArgs {
-    /// A server.properties file; without one, built-in settings for one node on this machine.
+    /// A server.properties file [default: built-in configs for a single local node].
     file: Option<PathBuf>,
-    /// Sets one key, whatever the file and the environment say. May be repeated.
+    /// Set a config, overriding the file and the environment. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
 }
 
-/// What the command line asks for.
+/// The action that the command line selects.
 #[derive(Debug)]
 pub enum Invocation {
     /// Run a node, configured from these sources.
     Serve(Sources),
-    /// Do one thing and end.
+    /// Run a command and exit.
     Once(Box<Once>),
 }
 
-/// Reads the command line of this process. Help, version and wrong usage end the process here.
+/// Parses the process's command line. Exits the process for `--help`, `--version` and usage errors.
 pub fn parse() -> Invocation {
     let words: Vec<_> = std::env::args_os().collect();
     if let Some(call) = kafka_tools::Call::of(&words) {
@@ -192,7 +191,7 @@ pub fn parse() -> Invocation {
     invocation(Cli::parse(), std::env::vars_os().filter_map(as_text).collect())
 }
 
-/// A variable, if it is text; others cannot be ours.
+/// Converts an environment variable to UTF-8. A variable that is not UTF-8 cannot be one of ours.
 fn as_text((name, value): (std::ffi::OsString, std::ffi::OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.into_string().ok()?))
 }
@@ -239,7 +238,7 @@ mod tests {
         assert_eq!(sources.environment.len(), 1);
     }
 
-    /// Whoever comes from Kafka's tools types it.
+    /// Users of Kafka's tools expect this flag.
     #[test]
     fn kafkas_name_for_the_nodes_to_ask_is_taken() {
         let words = ["--bootstrap-server", "h:1"];

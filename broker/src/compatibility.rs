@@ -1,5 +1,5 @@
-//! `docs/COMPATIBILITY.md`, made from the tables of APIs and errors, and the test that the pages in the
-//! repository are those that the tables make.
+//! Generates `docs/COMPATIBILITY.md` from the API and error tables, and tests that the committed documents are up to
+//! date.
 
 mod configuration;
 
@@ -13,7 +13,7 @@ use crate::cli::KAFKA_VERSION;
 
 const COMMAND: &str = "UPDATE_DOCS=1 cargo test -p broker compatibility";
 
-/// How a page begins that is made from tables.
+/// Returns the header of a generated document.
 fn begun(title: &str) -> String {
     format!(
         "# {title}\n\nThis page is generated from the broker's own tables, unless a section notes \
@@ -21,7 +21,7 @@ fn begun(title: &str) -> String {
     )
 }
 
-/// The whole page.
+/// Returns the whole document.
 fn document() -> String {
     let mut page = begun(&format!("Compatibility with Apache Kafka {KAFKA_VERSION}"));
     apis(&mut page);
@@ -85,7 +85,7 @@ fn page(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name)
 }
 
-/// The page in the repository is the one that the tables make; with `UPDATE_DOCS` it becomes that.
+/// Asserts that the committed document equals the generated one. With `UPDATE_DOCS`, overwrites it first.
 fn compare(name: &str, made: &str) {
     let path = page(name);
     if std::env::var_os("UPDATE_DOCS").is_some() {
@@ -105,7 +105,7 @@ fn the_page_in_the_repository_is_up_to_date() {
     compare("COMPATIBILITY.md", &document());
 }
 
-/// `docs/ERRORS.md` is written by hand, and says of names, numbers and who tries again what the table says.
+/// `docs/ERRORS.md` is handwritten. Its error names, codes and retriable marks must match the error table.
 #[test]
 fn errors_are_called_as_in_the_table() {
     let page = std::fs::read_to_string(page("ERRORS.md")).unwrap();

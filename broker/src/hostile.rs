@@ -1,7 +1,7 @@
-//! What strangers may send before anybody knows them, damaged at random: the messages of PLAIN, SCRAM and
-//! OAUTHBEARER, JAAS settings and certificates. Nothing panics, and nobody gets in by chance.
+//! Mutation tests of the input that is parsed before authentication: PLAIN, SCRAM and OAUTHBEARER messages, JAAS
+//! configs and certificates. No input may cause a panic or authenticate by accident.
 //!
-//! Seeds are fixed, a failure names its seed.
+//! The seeds are fixed, and a failure reports its seed.
 //!
 //! The submodules are the harnesses of the fuzz targets in `tests/fuzz`. They use only the public API of this crate.
 
@@ -35,10 +35,10 @@ use rcgen::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-/// What means something to one of the parsers.
+/// Bytes that are significant to one of the parsers.
 const SPECIAL: &[u8] = b"\0\x01,=.\"\\{}[]; \n\x30\x82\x80\xff";
 
-/// The good message with one to four changes: bytes replaced, put in, left out, repeated or cut off.
+/// Returns `good` with one to four mutations: bytes are replaced, inserted, removed, repeated or truncated.
 fn damaged(good: &[u8], random: &mut Random) -> Vec<u8> {
     let mut bytes = good.to_vec();
     for _ in 0..=random.below(4) {
@@ -89,7 +89,7 @@ fn a_damaged_password_lets_nobody_in() {
     });
 }
 
-/// One user, and everybody else looks like him.
+/// A single user, whose keys also serve as the decoy for unknown users.
 #[derive(Clone, Debug)]
 struct One(ScramKeys);
 
@@ -159,7 +159,7 @@ fn a_damaged_token_vouches_for_nobody() {
     });
 }
 
-/// An authority, and what a client shows: his certificate and that of one below the authority.
+/// Returns a root CA and a client chain, which has the client certificate and an intermediate CA.
 fn chain() -> (CertificateDer<'static>, [CertificateDer<'static>; 2]) {
     let params = |name: &str, is_ca| {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

@@ -1,4 +1,4 @@
-//! The binary `barnabas`: reads the command line and does what it says.
+//! The `barnabas` binary: parses the command line, then runs a command or the server.
 
 use std::process::ExitCode;
 use std::time::Instant;

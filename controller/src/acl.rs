@@ -1,7 +1,7 @@
-//! What an access control entry says, in Kafka's codes and words, and which entries a filter means.
+//! ACL bindings and filters, with Kafka's codes and names.
 //!
-//! The metadata keeps Kafka's numbers as they came: a code that is unknown here belongs to a newer
-//! release, and an entry with one allows and denies nothing.
+//! The metadata stores Kafka's codes unchanged. An unknown code comes from a newer release, and an ACL with one neither
+//! allows nor denies anything.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ mod host;
 
 pub use host::{HostPattern, InvalidHost};
 
-/// Kafka's words for its codes of resource types; the place in the list is the code.
+/// Kafka's resource type names, indexed by code.
 pub const RESOURCE_TYPES: &[&str] = &[
     "UNKNOWN",
     "ANY",
@@ -23,10 +23,10 @@ pub const RESOURCE_TYPES: &[&str] = &[
     "USER",
 ];
 
-/// Kafka's words for how a name is meant, by code.
+/// Kafka's resource pattern type names, indexed by code.
 pub const PATTERN_TYPES: &[&str] = &["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
 
-/// Kafka's words for operations, by code.
+/// Kafka's ACL operation names, indexed by code.
 pub const OPERATIONS: &[&str] = &[
     "UNKNOWN",
     "ANY",
@@ -46,52 +46,56 @@ pub const OPERATIONS: &[&str] = &[
     "TWO_PHASE_COMMIT",
 ];
 
-/// Kafka's words for what an entry does, by code.
+/// Kafka's permission type names, indexed by code.
 pub const PERMISSION_TYPES: &[&str] = &["UNKNOWN", "ANY", "DENY", "ALLOW"];
 
-/// In a filter: whatever it is.
+/// The filter code that matches any value.
 pub const ANY: i8 = 1;
 
-/// Every operation.
+/// The operation code `ALL`.
 pub const ALL_OPERATIONS: i8 = 2;
 
-/// In a filter: every pattern that speaks of a name.
+/// The filter pattern type that matches every pattern that applies to a resource name.
 const MATCH: i8 = 2;
 
+/// The pattern type that matches a resource name exactly.
 pub const LITERAL: i8 = 3;
+/// The pattern type that matches a prefix of resource names.
 pub const PREFIXED: i8 = 4;
 
+/// The permission type `DENY`.
 pub const DENY: i8 = 2;
+/// The permission type `ALLOW`.
 pub const ALLOW: i8 = 3;
 
-/// The literal name that speaks of all resources of a type, and the host that is any.
+/// The literal name that matches all resources of a type. As a host, it matches all hosts.
 pub const WILDCARD: &str = "*";
 
-/// Kafka's word for a code.
+/// Returns the name of `code` in one of the tables above, or `UNKNOWN`.
 pub fn word(words: &'static [&'static str], code: i8) -> &'static str {
     let known = usize::try_from(code).ok().and_then(|code| words.get(code));
     known.or(words.first()).copied().unwrap_or_default()
 }
 
-/// Whether a code is none that Kafka has, or the one that says so.
+/// Returns whether `code` is out of range or is `UNKNOWN`.
 fn is_unknown(words: &[&str], code: i8) -> bool {
     !usize::try_from(code).is_ok_and(|code| (1..words.len()).contains(&code))
 }
 
-/// Who may or may not do what to which resources, from where.
+/// An ACL, which allows or denies a principal an operation on matching resources from a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AclBinding {
     pub resource_type: i8,
     pub resource_name: Arc<str>,
     pub pattern_type: i8,
-    /// `User:alice`, or `User:*` for everybody.
+    /// `User:alice`, or `User:*` for all users.
     pub principal: Arc<str>,
     pub host: Arc<str>,
     pub operation: i8,
     pub permission_type: i8,
 }
 
-/// Which entries are meant; `None` and [`ANY`] leave a part open.
+/// A filter of ACLs. `None` and [`ANY`] match every value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclBindingFilter {
     pub resource_type: i8,
@@ -104,17 +108,18 @@ pub struct AclBindingFilter {
 }
 
 impl AclBindingFilter {
-    /// Whether the resources are named by a code that nobody knows.
+    /// Returns whether the resource type or pattern type is unknown.
     pub fn has_unknown_pattern(&self) -> bool {
         is_unknown(RESOURCE_TYPES, self.resource_type)
             || is_unknown(PATTERN_TYPES, self.pattern_type)
     }
 
-    /// Whether what is said of the resources has a code that nobody knows.
+    /// Returns whether the operation or permission type is unknown.
     pub fn has_unknown_entry(&self) -> bool {
         is_unknown(OPERATIONS, self.operation) || is_unknown(PERMISSION_TYPES, self.permission_type)
     }
 
+    /// Returns whether `acl` matches this filter.
     pub fn matches(&self, acl: &AclBinding) -> bool {
         let code = |wanted: i8, code: i8| wanted == ANY || wanted == code;
         let text = |wanted: &Option<Arc<str>>, text: &Arc<str>| {
@@ -158,7 +163,7 @@ mod tests {
         }
     }
 
-    /// Which of these a filter for the name `orders` finds: Kafka's `ResourcePatternFilter`.
+    /// Checks which patterns a filter for `orders` matches, as in Kafka's `ResourcePatternFilter`.
     #[test]
     fn a_filter_finds_what_is_said_by_this_name_or_of_it() {
         let said = [("orders", LITERAL), ("orders", PREFIXED), ("ord", PREFIXED), ("*", LITERAL)];

@@ -1,8 +1,8 @@
-//! What can be asked of the controller, and its answers.
+//! Controller commands and their outcomes.
 //!
-//! Commands speak of Kafka's requests but not of their wire versions: a handler fills in the
-//! defaults it has (partition count, replication factor) and translates back. Authorisation has
-//! happened before. A command's randomness is a seed in [`crate::Context`], never drawn in a decision.
+//! Commands correspond to Kafka requests but are independent of API versions: a handler authorizes the request, fills
+//! in its defaults (partition count, replication factor) and translates the outcome back. Commands are deterministic,
+//! because all randomness comes from the seed in [`crate::Context`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,14 +44,14 @@ pub use scram::{
     SCRAM_SHA_512, ScramDeletion, UserResult,
 };
 
-/// A change to the metadata, asked for by a client, by a broker or by the controller itself.
+/// A metadata change requested by a client, a broker or the controller itself.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Gives the cluster its id, its first finalized features and users. Does nothing to a cluster that
-    /// has them; whoever leads submits it first.
+    /// Sets the cluster ID, the initial finalized features and the initial users. Every new leader submits it first. It
+    /// has no effect on a cluster that is already bootstrapped.
     Bootstrap {
         cluster_id: Arc<str>,
-        /// What the users in the settings of that node log in with.
+        /// The SCRAM credentials of the users in the submitting node's configuration.
         #[serde(default)]
         credentials: Vec<ScramCredential>,
     },
@@ -59,27 +59,27 @@ pub enum Command {
     UnregisterBroker {
         broker_id: i32,
     },
-    /// Hides a broker and moves its leaderships to other in-sync replicas.
+    /// Fences a broker and moves its leaderships to other in-sync replicas.
     FenceBroker {
         broker_id: i32,
         broker_epoch: i64,
     },
-    /// Shows a broker and gives it the partitions that only it can lead.
+    /// Unfences a broker and elects it for the partitions that only it can lead.
     UnfenceBroker {
         broker_id: i32,
         broker_epoch: i64,
     },
-    /// A broker lives. It is unfenced once it has caught up; one that wants to stop hands over what
-    /// it leads first.
+    /// Renews a broker's session. The broker is unfenced once it has caught up. If it requests a controlled shutdown,
+    /// its leaderships are moved first.
     BrokerHeartbeat {
         broker_id: i32,
         broker_epoch: i64,
-        /// The last entry of the metadata log that the broker acts by.
+        /// The index of the last metadata log entry that the broker has applied.
         applied: u64,
         wish: BrokerWish,
-        /// Its log directories that failed since it started.
+        /// The log directories that have failed since the broker started.
         offline_dirs: Vec<Uuid>,
-        /// Its log directories that have no free space.
+        /// The log directories that have no free space.
         #[serde(default)]
         full_dirs: Vec<Uuid>,
         /// The log directories whose disk does not respond.
@@ -89,7 +89,7 @@ pub enum Command {
         #[serde(default)]
         links: LinkReport,
     },
-    /// The leader of partitions changes who is in sync (KIP-497).
+    /// Changes the ISR of partitions at the request of their leader (KIP-497).
     AlterPartition {
         broker_id: i32,
         broker_epoch: i64,
@@ -97,18 +97,18 @@ pub enum Command {
     },
     /// Reports the logs of partitions that have no leader, for unclean recovery (KIP-966).
     ReportLogs(ReportLogs),
-    /// Elects leaders because somebody asked for it.
+    /// Elects leaders at the request of a client.
     ElectLeaders {
         election: ElectionType,
-        /// `None`: all there are.
+        /// `None` selects all partitions.
         partitions: Option<Vec<PartitionRef>>,
     },
-    /// Moves replicas to other brokers, or takes such a move back (KIP-455).
+    /// Starts or cancels partition reassignments (KIP-455).
     AlterPartitionReassignments(AlterPartitionReassignments),
-    /// Looks after all partitions, which the controller does from time to time: who has no leader
-    /// that lives gets one, and internal topics get the replicas that they lack.
+    /// Runs periodic partition maintenance: elects leaders for partitions without a live one, and adds missing replicas
+    /// to internal topics.
     TendPartitions {
-        /// Whether preferred replicas take the lead back (`auto.leader.rebalance.enable`).
+        /// Whether to also run preferred leader elections (`auto.leader.rebalance.enable`).
         prefer: bool,
     },
     /// Moves leaders and shrinks ISRs because some brokers cannot reach each other.
@@ -122,12 +122,12 @@ pub enum Command {
         validate_only: bool,
     },
     AlterConfigs(AlterConfigs),
-    /// Gives the broker a block of producer ids that nobody had before.
+    /// Allocates a block of unused producer IDs to a broker.
     AllocateProducerIds {
         broker_id: i32,
         broker_epoch: i64,
     },
-    /// Says in which log directories a broker's replicas lie.
+    /// Records the log directories that hold a broker's replicas (KIP-858).
     AssignReplicasToDirs {
         broker_id: i32,
         broker_epoch: i64,
@@ -137,26 +137,26 @@ pub enum Command {
     CreateAcls {
         acls: Vec<AclBinding>,
     },
-    /// Removes the entries that any of these means.
+    /// Deletes the ACLs that match any of the filters.
     DeleteAcls {
         filters: Vec<AclBindingFilter>,
     },
     AlterClientQuotas(AlterClientQuotas),
-    /// Another command, which counts against the quota of who asks for it.
+    /// Wraps a command that counts against the client's controller mutation quota.
     Charged(Box<ChargedCommand>),
-    /// Changes what users log in with (KIP-554).
+    /// Creates, updates or deletes SCRAM credentials (KIP-554).
     AlterUserScramCredentials(AlterUserScramCredentials),
     CreateDelegationToken(CreateDelegationToken),
     ChangeDelegationToken(ChangeDelegationToken),
-    /// Removes the delegation tokens whose time is over.
+    /// Removes expired delegation tokens.
     RemoveExpiredTokens,
-    /// Changes who votes in the metadata quorum.
+    /// Changes the voters of the metadata quorum.
     ChangeVoters(VoterChange),
-    /// Changes nothing: only the leader of the quorum knows how far each member is.
+    /// Read-only. It is a command because only the quorum leader knows the replication progress of each member.
     DescribeQuorum,
 }
 
-/// The answer to a command; each variant belongs to the command of its name.
+/// The result of a [`Command`]. Each variant belongs to the command with the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Outcome {
     Bootstrap,
@@ -166,13 +166,13 @@ pub enum Outcome {
     FenceBroker(Result<(), ApiError>),
     UnfenceBroker(Result<(), ApiError>),
     BrokerHeartbeat(Result<HeartbeatState, ApiError>),
-    /// In the order of the command.
+    /// One result per partition, in request order.
     AlterPartition(Result<Vec<IsrChangeResult>, ApiError>),
     ReportLogs(Result<(), ApiError>),
-    /// In the order of the command. Of all partitions, only those that needed an election.
+    /// In request order. If all partitions were selected, only those that needed an election are listed.
     ElectLeaders(Vec<PartitionResult>),
     AlterPartitionReassignments(Vec<PartitionResult>),
-    /// How many partitions have changed.
+    /// The number of partitions that changed.
     TendPartitions(usize),
     /// The number of partitions that changed.
     BypassLinks(usize),
@@ -182,45 +182,46 @@ pub enum Outcome {
     AlterConfigs(Vec<AlterConfigsResult>),
     AllocateProducerIds(Result<ProducerIdsBlock, ApiError>),
     AssignReplicasToDirs(Result<(), ApiError>),
-    /// All of them, or none.
+    /// The updates succeed or fail together.
     UpdateFeatures(Result<(), ApiError>),
-    /// In the order of the command.
+    /// One result per ACL, in request order.
     CreateAcls(Vec<Result<(), ApiError>>),
-    /// What each filter has removed.
+    /// The ACLs that each filter deleted.
     DeleteAcls(Vec<Result<Vec<AclBinding>, ApiError>>),
-    /// Once for each entity of the command.
+    /// One result per entity.
     AlterClientQuotas(Vec<QuotaAlterationResult>),
-    /// That of a charged command whose client has used up its quota, and for how long it is to be silent.
-    /// As long as there is something left, the outcome is that of the command itself.
+    /// The outcome of a charged command whose client has exhausted its quota, with the throttle time. While quota
+    /// remains, the outcome of the inner command is returned unwrapped.
     Throttled {
         outcome: Box<Outcome>,
         throttle_ms: i64,
     },
-    /// For each user that was named.
+    /// One result per user in the request.
     AlterUserScramCredentials(Vec<UserResult>),
     CreateDelegationToken(DelegationToken),
     /// The outcome of a `CreateDelegationToken` that created no token.
     DelegationTokenRejected(ApiError),
-    /// When it expires now.
+    /// The new expiry timestamp in milliseconds.
     ChangeDelegationToken(Result<i64, ApiError>),
-    /// How many there were.
+    /// The number of tokens removed.
     RemoveExpiredTokens(usize),
     ChangeVoters(Result<(), ApiError>),
     DescribeQuorum(QuorumStatus),
 }
 
+/// A broker's registration request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RegisterBroker {
     pub broker_id: i32,
-    /// Must be the cluster's own, or absent.
+    /// If present, it must match the cluster's ID.
     pub cluster_id: Option<Arc<str>>,
     pub incarnation_id: Uuid,
     pub endpoints: Vec<BrokerEndpoint>,
     pub features: Vec<BrokerFeature>,
     pub rack: Option<Arc<str>>,
     pub log_dirs: Vec<Uuid>,
-    /// The epoch in which the broker last stopped, if it surely still has all that it had then.
-    /// Without it the broker leaves the in-sync replicas before it may lead (KIP-966).
+    /// The broker epoch at the last shutdown, if the broker is known to have lost no data since. Without it, the broker
+    /// is removed from all ISRs before it can lead (KIP-966).
     pub previous_broker_epoch: Option<i64>,
     /// The epoch of the registration that this one replaces according to the sender's metadata, or -1 if
     /// there is none. It keeps a delayed request from replacing a later registration. `None` skips the check.
@@ -228,16 +229,18 @@ pub struct RegisterBroker {
     pub replaces_epoch: Option<i64>,
 }
 
+/// A CreateTopics request with the defaults of the broker that received it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
     pub validate_only: bool,
-    /// `num.partitions`, for topics that ask for -1.
+    /// `num.partitions`, for topics that specify -1.
     pub default_num_partitions: i32,
-    /// `default.replication.factor`, for topics that ask for -1.
+    /// `default.replication.factor`, for topics that specify -1.
     pub default_replication_factor: i16,
 }
 
+/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NewTopic {
     pub name: Arc<str>,
@@ -245,20 +248,22 @@ pub struct NewTopic {
     pub num_partitions: i32,
     /// -1 for the default, or when there are assignments.
     pub replication_factor: i16,
-    /// Partition number and brokers; empty to let the controller place replicas.
+    /// Partition indexes with their replicas. If empty, the controller assigns the replicas.
     pub assignments: Vec<(i32, Vec<i32>)>,
     pub configs: Vec<(Arc<str>, Option<Arc<str>>)>,
 }
 
+/// The result of creating one topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateTopicResult {
     pub name: Arc<str>,
     pub result: Result<CreatedTopic, ApiError>,
 }
 
+/// The properties of a newly created topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreatedTopic {
-    /// For a request that only validates: an id that no topic has.
+    /// With `validate_only`, an unused ID.
     pub topic_id: Uuid,
     pub num_partitions: i32,
     pub replication_factor: i16,
@@ -266,14 +271,15 @@ pub struct CreatedTopic {
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-/// How a request names a topic: wrong ones name it by both or by neither.
+/// Identifies a topic by name or by ID. An invalid request can specify both or neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicRef {
     pub name: Option<Arc<str>>,
-    /// [`Uuid::ZERO`] when the name says it.
+    /// [`Uuid::ZERO`] if the topic is identified by name.
     pub id: Uuid,
 }
 
+/// The result of deleting one topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeleteTopicResult {
     pub name: Option<Arc<str>>,
@@ -281,50 +287,57 @@ pub struct DeleteTopicResult {
     pub result: Result<(), ApiError>,
 }
 
+/// A request to add partitions to one topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NewPartitions {
     pub name: Arc<str>,
-    /// The number of partitions that the topic shall have.
+    /// The new total number of partitions.
     pub count: i32,
-    /// The brokers of each new partition; `None` to let the controller place replicas.
+    /// The replicas of each new partition. If `None`, the controller assigns them.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
+/// The result of adding partitions to one topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreatePartitionsResult {
     pub name: Arc<str>,
     pub result: Result<(), ApiError>,
 }
 
+/// An AlterConfigs or IncrementalAlterConfigs request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AlterConfigs {
     pub changes: Vec<ConfigChange>,
     pub validate_only: bool,
 }
 
+/// The config changes for one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfigChange {
     pub resource: ConfigResource,
     pub operations: ConfigOperations,
 }
 
+/// The config operations for one resource.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub enum ConfigOperations {
-    /// IncrementalAlterConfigs: each named config is changed, the others stay.
+    /// IncrementalAlterConfigs: changes the listed configs and keeps the others.
     Incremental(Vec<(Arc<str>, ConfigOperation)>),
-    /// AlterConfigs: these and no other configs are set afterwards.
+    /// AlterConfigs: replaces all configs of the resource.
     Replace(Vec<(Arc<str>, Option<Arc<str>>)>),
 }
 
+/// An IncrementalAlterConfigs operation on one config key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigOperation {
     Set(Option<Arc<str>>),
     Delete,
-    /// Adds the elements of a comma-separated list that are not there yet.
+    /// Appends the elements of a comma-separated list that are not already present.
     Append(Option<Arc<str>>),
     Subtract(Option<Arc<str>>),
 }
 
+/// The result of altering the configs of one resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AlterConfigsResult {
     pub resource: ConfigResource,
@@ -347,8 +360,8 @@ pub struct ReplicaDirectory {
 }
 
 impl Command {
-    /// Whether its records must happen together. Those of the others change many partitions, each of
-    /// which is right by itself.
+    /// Returns whether the command's records must be committed together. The other commands change many partitions, and
+    /// each of those changes is valid on its own.
     pub(crate) fn is_atomic(&self) -> bool {
         !matches!(
             self,
@@ -364,7 +377,7 @@ impl Command {
         )
     }
 
-    /// Whether a client has asked for it, who can ask for less at a time.
+    /// Returns whether the command comes from a client, which can split an oversized request.
     pub(crate) fn is_of_client(&self) -> bool {
         matches!(
             self,
@@ -382,8 +395,8 @@ impl Command {
         )
     }
 
-    /// Whether it gives or takes access: whoever was told of it may turn to any broker, which has to act
-    /// by it.
+    /// Returns whether the command grants or revokes access. After the response the client may connect to any broker,
+    /// so every broker must already have applied the change.
     pub(crate) fn is_about_access(&self) -> bool {
         matches!(
             self,
@@ -395,16 +408,16 @@ impl Command {
         )
     }
 
-    /// Whether it may have the room that is kept for a full disk: it brings room back, or a broker
-    /// cannot serve what there is without it.
+    /// Returns whether the command may use the space reserved for a full disk, because it frees space or because
+    /// brokers need it to serve existing data.
     pub(crate) fn may_use_reserve(&self) -> bool {
         match self {
             Command::CreateTopics(create) => {
-                // A group that reads needs its coordinator's topic.
+                // Consumer groups need their coordinator's internal topic.
                 create.topics.iter().all(|topic| topic.name.starts_with("__"))
             }
             Command::CreatePartitions { .. } => false,
-            // Taking access away cannot wait for room.
+            // Revoking access cannot wait for free space.
             Command::CreateAcls { acls } => acls.iter().all(|acl| acl.permission_type == acl::DENY),
             Command::AlterUserScramCredentials(alter) => alter.upsertions.is_empty(),
             Command::CreateDelegationToken(_) => false,
@@ -425,13 +438,13 @@ impl ConfigOperations {
         };
         match self {
             ConfigOperations::Incremental(named) => named.iter().any(|(name, _)| decides(name)),
-            // What it leaves out goes back to the default, which may be the shorter one.
+            // Omitted configs revert to their defaults, which may retain less.
             ConfigOperations::Replace(_) => true,
         }
     }
 }
 
-/// Names only: a value may be a password, and commands that fail are logged.
+/// Prints only the keys, because a value may be a password and failed commands are logged.
 impl fmt::Debug for ConfigOperations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -444,7 +457,7 @@ impl fmt::Debug for ConfigOperations {
     }
 }
 
-/// Without the value, as [`ConfigOperations`].
+/// Omits the value, like [`ConfigOperations`].
 impl fmt::Debug for ConfigOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -474,16 +487,17 @@ pub struct ChargedCommand {
     pub command: Command,
 }
 
+/// The client whose mutation quota a command is charged to.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MutatingClient {
     pub user: Arc<str>,
     pub client_id: Arc<str>,
-    /// Whether it knows the error for an exhausted quota. Others have their wish, and wait afterwards.
+    /// Whether the client supports `THROTTLING_QUOTA_EXCEEDED`. Requests of older clients succeed and are throttled.
     pub understands_refusal: bool,
 }
 
 impl MutatingClient {
-    /// The command as this client's. Where nobody has a quota it stays as it is.
+    /// Wraps a command so that it counts against this client's quota. Returns it unchanged if no mutation quota exists.
     pub fn charge(self, command: Command, quotas: &ClientQuotasImage) -> Command {
         if quotas.has(QuotaKey::ControllerMutationRate) {
             Command::Charged(Box::new(ChargedCommand { client: self, command }))

@@ -1,5 +1,4 @@
-//! What the controller must know about configs but does not define: the broker owns the table of
-//! keys and implements this.
+//! The controller's view of config definitions. The broker owns the table of keys and implements [`ConfigRules`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 /// Configs of one resource by name.
 pub type ConfigMap = BTreeMap<Arc<str>, Arc<str>>;
 
-/// What the configs of a topic say about who may lead its partitions.
+/// The topic configs that affect leader elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionConfig {
     /// `min.insync.replicas`.
@@ -19,12 +18,12 @@ pub struct ElectionConfig {
     pub unclean: bool,
 }
 
-/// How the active controller looks after all partitions.
+/// The configuration of periodic partition maintenance on the active controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderBalance {
     /// `leader.imbalance.check.interval.seconds`.
     pub check_interval_ms: i64,
-    /// `auto.leader.rebalance.enable`: whether preferred replicas take the lead back then.
+    /// `auto.leader.rebalance.enable`: whether each check runs preferred leader elections.
     pub prefer: bool,
 }
 
@@ -39,13 +38,14 @@ pub struct MetadataLimits {
     pub delegation_token_bytes: usize,
 }
 
-/// The rules of the config table. They are pure: the same question has the same answer.
+/// Validation rules and defaults from the config table. All methods are deterministic.
 pub trait ConfigRules: Send + Sync {
-    /// Checks all the configs that `resource` would have against each other and against the table.
+    /// Validates the complete `proposed` configs of `resource`, individually and against each other.
     ///
-    /// `existing` are those it has now: a name that is unknown but was set by an earlier release
-    /// need not be refused. Errors are INVALID_CONFIG with the sentence that Kafka gives, or
-    /// INVALID_REQUEST where the change is not allowed at all.
+    /// `existing` holds the current configs, so that an unknown key set by an earlier release can be accepted.
+    ///
+    /// # Errors
+    /// `INVALID_CONFIG` with Kafka's message, or `INVALID_REQUEST` if the change is not allowed at all.
     fn validate(
         &self,
         resource: &ConfigResource,
@@ -53,25 +53,26 @@ pub trait ConfigRules: Send + Sync {
         existing: &ConfigMap,
     ) -> Result<(), ApiError>;
 
-    /// Whether the config is a comma-separated list, to which elements can be added.
+    /// Returns whether the config is a comma-separated list that supports appending.
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool;
 
-    /// The default from which an addition to an unset list starts.
+    /// Returns the default value, which is the starting point for appending to an unset list.
     fn default_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
 
-    /// What holds for the elections of this topic, whether it sets it itself or not.
+    /// Returns the effective election configs of a topic, including inherited defaults.
     fn election(&self, configs: &ConfigsImage, topic: &str) -> ElectionConfig;
 
-    /// How many replicas an internal topic shall have once there are enough brokers; `None` for a
-    /// topic that is not internal.
+    /// Returns the target replication factor of an internal topic, or `None` for other topics. It applies once there
+    /// are enough brokers.
     fn internal_replication_factor(&self, topic: &str) -> Option<usize>;
 
+    /// Returns the configuration of periodic partition maintenance.
     fn leader_balance(&self) -> LeaderBalance;
 
     /// Returns the bounds on the metadata that clients can create.
     fn metadata_limits(&self) -> MetadataLimits;
 
-    /// How many seconds' worth of its quota a client may create and delete at once, if it was silent
-    /// before (`controller.quota.window.num` and `.size.seconds`).
+    /// Returns the burst size of the controller mutation quota, in seconds of quota (`controller.quota.window.num`
+    /// times `controller.quota.window.size.seconds`).
     fn mutation_burst_seconds(&self) -> f64;
 }

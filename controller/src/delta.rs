@@ -1,8 +1,7 @@
-//! What differs between two images: how the broker learns what to create, change and remove.
+//! The difference between two metadata images, from which the broker learns what to create, change and remove.
 //!
-//! A delta is computed from the two images alone, so it is right whether the records between them
-//! were replayed one by one or came as a snapshot. The maps share what did not change, so the work
-//! follows the size of the change, not of the cluster.
+//! A delta is computed from the two images alone, so it is correct whether the records were replayed or loaded from a
+//! snapshot. The maps share unchanged nodes, so the cost is proportional to the size of the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,11 +18,10 @@ use crate::image::topics::TopicImage;
 pub struct MetadataDelta {
     /// The image before the change.
     pub previous: Arc<MetadataImage>,
-    /// Topics that the new image has and the previous one had not. Their partitions are all in
-    /// [`MetadataDelta::partitions_changed`] too.
+    /// The new topics. Their partitions are also listed in [`MetadataDelta::partitions_changed`].
     pub topics_created: BTreeSet<Uuid>,
-    /// Topics that are gone, as they were. A topic deleted and created again under the same name is
-    /// here under its old id and in [`MetadataDelta::topics_created`] under the new one.
+    /// The deleted topics with their last state. A recreated topic appears here under its old ID and in
+    /// [`MetadataDelta::topics_created`] under its new one.
     pub topics_deleted: BTreeMap<Uuid, Arc<TopicImage>>,
     /// Partitions that are new or changed, by topic.
     pub partitions_changed: BTreeMap<Uuid, BTreeSet<i32>>,
@@ -31,17 +29,17 @@ pub struct MetadataDelta {
     pub configs_changed: BTreeMap<ConfigResource, BTreeSet<Arc<str>>>,
     /// Brokers that were registered, changed or removed.
     pub brokers_changed: BTreeSet<i32>,
-    /// Who takes part in the quorum, or what is known of them.
+    /// Whether the voter set or the controller registrations changed.
     pub voters_changed: bool,
     pub features_changed: bool,
     pub producer_ids_changed: bool,
-    /// Access control entries, SCRAM credentials or delegation tokens.
+    /// Whether ACLs, SCRAM credentials or delegation tokens changed.
     pub security_changed: bool,
     pub client_quotas_changed: bool,
 }
 
 impl MetadataDelta {
-    /// What changed from `previous` to `image`.
+    /// Computes the changes from `previous` to `image`.
     pub fn between(previous: &Arc<MetadataImage>, image: &MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta {
             previous: previous.clone(),
@@ -87,7 +85,7 @@ impl MetadataDelta {
         delta
     }
 
-    /// Whether nothing differs.
+    /// Returns whether nothing changed.
     pub fn is_empty(&self) -> bool {
         self.topics_created.is_empty()
             && self.topics_deleted.is_empty()

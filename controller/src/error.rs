@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-/// A Kafka error with the message that Kafka gives; `None` where it gives none.
+/// A Kafka error code with Kafka's message. The message is `None` if Kafka sends none.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("{code:?}: {}", message.as_deref().unwrap_or("no further message"))]
 pub struct ApiError {
@@ -14,21 +14,21 @@ pub struct ApiError {
 }
 
 impl ApiError {
+    /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         ApiError { code, message: Some(message.into()) }
     }
 
-    /// An error that Kafka sends without a message of its own.
+    /// Creates an error without a message.
     pub fn bare(code: ErrorCode) -> Self {
         ApiError { code, message: None }
     }
 }
 
-/// Why a command got no answer. [`crate::ApiError`]s are answers and come inside an [`Outcome`].
+/// The reason that a command has no outcome. An [`crate::ApiError`] is a result and is part of the [`CommandOutcome`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ControllerError {
-    /// From a node that was asked to decide: it does not lead. From [`ControllerHandle::submit`]: nobody
-    /// was found who does.
+    /// The node that received the command is not the leader. From [`ControllerHandle::submit`], no leader was found.
     #[error("no active controller is available")]
     NotController { leader: Option<i32> },
     #[error(

@@ -23,7 +23,7 @@ pub struct FairShare<K> {
     held: BTreeMap<K, usize>,
 }
 
-/// The error returned when an owner asks for more than its share. All values are bytes.
+/// The error returned when an owner requests more than its share. All values are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the principal holds {held} bytes and needs {requested} more, which exceeds its share \

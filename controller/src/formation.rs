@@ -1,10 +1,10 @@
-//! How a node without metadata finds its cluster, or founds one with the others that are listed.
+//! Cluster bootstrap: how a node without metadata joins its cluster or creates one with the configured voters.
 //!
-//! It votes for nothing before it knows. Whoever has metadata is right: a node that comes back empty,
-//! or one that is new, becomes a new member there and is filled. Only when all listed voters have
-//! answered and none knows a cluster is there a new one; the lowest of them founds it, so that there
-//! is one founder, and the others find its cluster as they would find any. No cluster is founded
-//! while a node has partition logs: they show that a cluster existed and that its metadata is missing.
+//! The node does not vote until it has decided. Existing metadata always wins: a new or wiped node joins as a new
+//! member and replicates the metadata. A new cluster is created only when all configured voters have responded and none
+//! has metadata. The voter with the lowest ID creates it, and the others then join it like any existing cluster. No
+//! cluster is created while a node has partition logs, because they show that a cluster existed and that its metadata
+//! is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::raft::node::NodeError;
 use crate::raft::start;
 use crate::raft::store::RaftStore;
 
-/// What a controller says of itself to every other one that it meets.
+/// The identity and cluster state that a controller sends to every peer that it connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Greeting {
     pub from: Voter,
-    /// The cluster that it has joined, or that its directories or its configuration name.
+    /// The ID of the cluster that the node has joined, or that its directories or configuration specify.
     pub belongs_to: Option<Arc<str>>,
-    /// What its metadata say of that cluster, if it has any.
+    /// The cluster according to the node's metadata, or `None` if it has no metadata.
     pub member_of: Option<Membership>,
-    /// Whether its log directories held partitions when it started.
+    /// Whether the node's log directories held partitions at startup.
     pub has_logs: bool,
 }
 
-/// A cluster with its voters, as one node knows them.
+/// A cluster ID and its voters, as known to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     pub cluster_id: Arc<str>,
@@ -37,30 +37,30 @@ pub struct Membership {
 #[derive(Clone, Debug)]
 pub struct Newcomer {
     pub me: Voter,
-    /// The node ids of all who shall vote first. Whoever is not among them founds nothing.
+    /// The node IDs of the initial voters. A node that is not listed never creates a cluster.
     pub listed: Vec<i32>,
-    /// The cluster that it must be, if its configuration or its directories say so.
+    /// The required cluster ID, if the configuration or the directories specify one.
     pub cluster_id: Option<Arc<str>>,
-    /// The id for a cluster that nobody has named: fresh randomness.
+    /// A random ID, used if no node specifies a cluster ID.
     pub new_cluster_id: Arc<str>,
-    /// Whether its log directories hold partitions.
+    /// Whether the node's log directories hold partitions.
     pub has_logs: bool,
 }
 
-/// What a newcomer does next.
+/// The next action of a [`BootstrapNode`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Formation {
-    /// Greets these again, and those who have answered too.
+    /// Retry the handshake with the missing nodes, and with those that have already responded.
     Wait { missing: Vec<i32> },
-    /// All have answered and are new: waits for this one to found the cluster.
+    /// All voters have responded and none has metadata. Wait for `creator` to create the cluster.
     WaitForFounder { founder: i32 },
-    /// Founds a cluster: starts with these as [`crate::ControllerConfig::voters`].
+    /// Create a cluster by starting with these voters as [`crate::ControllerConfig::voters`].
     Found(Membership),
-    /// Starts without voters; the members of this cluster fill it and take it in.
+    /// Start without voters. The members of this cluster replicate the metadata to the node and add it.
     Join(Membership),
 }
 
-/// Why a newcomer must not go on by itself.
+/// A conflict that prevents a node from joining or creating a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormationError {
     #[error(
@@ -83,10 +83,10 @@ pub enum FormationError {
 }
 
 impl Newcomer {
-    /// Decides by the newest greeting of each node that has answered.
+    /// Chooses the next action from the latest handshake of each node that has responded.
     ///
     /// # Errors
-    /// [`FormationError`]. The answer may change when the others do.
+    /// [`BootstrapError`] on a conflict. The error can clear when the other nodes change.
     pub fn decide(&self, greetings: &BTreeMap<i32, Greeting>) -> Result<Formation, FormationError> {
         let others = greetings.values().filter(|greeting| greeting.from != self.me);
         if others.clone().any(|greeting| greeting.from.node_id == self.me.node_id) {
@@ -138,8 +138,8 @@ impl Newcomer {
         }
     }
 
-    /// The others may have joined a founder that was lost before it had filled anybody: its successor
-    /// takes up the same cluster, since they are bound to that.
+    /// Returns the ID for a new cluster. Other nodes may have joined a creator that was lost before it replicated any
+    /// metadata. They are bound to that cluster ID, so it is reused.
     fn id_to_found(&self, greetings: &BTreeMap<i32, Greeting>) -> Arc<str> {
         let joined = || greetings.values().find_map(|greeting| greeting.belongs_to.clone());
         self.cluster_id.clone().or_else(joined).unwrap_or_else(|| self.new_cluster_id.clone())
@@ -171,11 +171,11 @@ impl Greeting {
     }
 }
 
-/// What the metadata of a node say, before it is started: what it answers to greetings until then.
-/// `None`: it has none, and must find its cluster first.
+/// Reads the cluster membership from `store`, for handshakes before the raft node has started. Returns `None` if the
+/// node has no metadata and must bootstrap first.
 ///
 /// # Errors
-/// The metadata cannot be read.
+/// [`NodeError`] if the metadata cannot be read.
 pub fn membership(store: &dyn RaftStore, me: Voter) -> Result<Option<Membership>, NodeError> {
     let Some(image) = start::newest_with_cluster(store)? else { return Ok(None) };
     let voters = if image.voters.is_empty() { vec![me] } else { image.voters.voters.clone() };

@@ -1,5 +1,7 @@
-//! Commands on a node that does not lead: they go to the node that does, and the answer waits until
-//! this node's own image shows what it speaks of. So a caller never sees less than it was told.
+//! Forwards commands to the active controller.
+//!
+//! The caller gets the outcome only after the local image includes the change, which gives read-your-writes
+//! consistency.
 
 use std::time::Duration;
 
@@ -15,42 +17,45 @@ use crate::membership::VoterChange;
 use crate::peers::ForwardError;
 use crate::status::{ControllerState, QuorumStatus};
 
-/// How long a command looks for a leader, and then for its effect in the local image. An election
-/// takes one or two seconds, and there may be two in a row.
+/// The time to find a leader and then to see the change in the local image. An election takes one or two seconds, and
+/// there may be two in a row.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// How long the leader may take to describe the quorum: tools wait for it, and can do without.
+/// The timeout for the leader to describe the quorum. Tools are waiting, and the local view is an acceptable fallback.
 const DESCRIPTION_MAX: Duration = Duration::from_secs(3);
 
-/// Between two attempts, unless another leader is heard of sooner.
+/// The backoff between forwarding attempts. A leader change ends it early.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Between two requests to be taken in.
+/// The backoff between requests to join the quorum.
 const REPEAT: Duration = Duration::from_millis(300);
 
-/// After so long a member makes sure that it still is one.
+/// The interval at which a member confirms its membership.
 const RENEW: Duration = Duration::from_secs(10);
 
-/// The most bytes of a client's command on its way to the active controller. Heartbeats take the same way and
-/// would wait behind it. As an entry of the log, which has a limit too, it is up to four times shorter.
+/// The maximum encoded size of a forwarded client command. Heartbeats share the connection and would queue behind it.
+/// The resulting log entry, which has its own limit, is up to four times smaller.
 const FORWARDED_BYTES_MAX: usize = 32 << 20;
 
-/// What the node that decided says.
+/// The active controller's response to a forwarded command.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Answer {
-    /// An image that has replayed this entry shows what the outcome speaks of.
+    /// The index of a log entry. An image that has applied it includes the outcome.
     pub applied: u64,
     pub result: Result<Outcome, ControllerError>,
 }
 
-/// What came is no command of this release.
+/// A forwarded command that this release cannot decode.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot decode a forwarded command: {0}")]
 pub struct ForwardedError(#[from] serde_json::Error);
 
 impl ControllerHandle {
-    /// Has a command decided by the active controller, wherever that is, and waits until it is
-    /// committed, replayed here and told to the listener.
+    /// Submits a command to the active controller, and waits until it is committed, applied locally and published to
+    /// the listener.
+    ///
+    /// # Errors
+    /// [`ControllerError`] if the command has no outcome, for example because there is no active controller.
     pub async fn submit(&self, command: Command) -> Result<Outcome, ControllerError> {
         self.submit_until(Instant::now() + PATIENCE, command).await
     }
@@ -74,7 +79,7 @@ impl ControllerHandle {
         result
     }
 
-    /// The quorum as its leader sees it; as this node does, as soon as nobody is known to lead.
+    /// Returns the leader's view of the quorum, or the local view if no leader is known or it does not respond.
     pub async fn describe_quorum(&self) -> QuorumStatus {
         if self.leader() == Some(self.node_id()) {
             return self.observed(self.quorum_status());
@@ -93,7 +98,7 @@ impl ControllerHandle {
         self.quorum_status()
     }
 
-    /// Finds the active controller and has it decide.
+    /// Finds the active controller and sends the command to it.
     async fn ask(&self, command: Command, deadline: Instant) -> Result<Answer, ControllerError> {
         let encoded = Bytes::from(encode(&command)?);
         let (bytes, max) = (encoded.len(), FORWARDED_BYTES_MAX);
@@ -103,7 +108,7 @@ impl ControllerHandle {
         let mut leader = self.leader();
         let mut turn = None;
         loop {
-            // Who has heard of no leader asks the others in turn: nobody tells a node that is new.
+            // Without a known leader, try the other nodes in turn. The leader does not contact a new node.
             let asked = leader.or_else(|| {
                 turn = self.next_to_ask(turn);
                 turn
@@ -112,7 +117,7 @@ impl ControllerHandle {
                 Some(other) if other != self.node_id() => {
                     self.forward(other, encoded.clone(), deadline).await?
                 }
-                // What is decided here is answered when the image shows it.
+                // A local command completes only after the image includes it.
                 Some(_) | None => Answer { applied: 0, result: self.decide(command.clone()).await },
             };
             let Err(ControllerError::NotController { leader: named }) = answer.result else {
@@ -121,7 +126,7 @@ impl ControllerHandle {
             if Instant::now() >= deadline {
                 return Ok(answer);
             }
-            // Whoever was asked may know more, but not if it names the one just tried.
+            // Follow the leader hint, unless it points to the node that was just tried.
             leader = match named {
                 Some(_) if named != asked => named,
                 Some(_) | None => self.wait_for_leader(self.leader()).await,
@@ -129,14 +134,14 @@ impl ControllerHandle {
         }
     }
 
-    /// Sees to it that this node is a member of the quorum, until it has stopped. Those who have left it
-    /// out tell it nothing any more: so it asks again from time to time, and when it hears of no leader.
+    /// Keeps this node a member of the quorum until it stops. The leader does not contact a node that it has dropped,
+    /// so the join request is repeated periodically and whenever no leader is known.
     pub(crate) async fn take_part(self, endpoint: Option<ControllerEndpoint>) {
         let join = Command::ChangeVoters(VoterChange::Join { voter: self.me(), endpoint });
         let (mut leader, mut state) = (self.watch_leader(), self.state());
         let (mut said, mut removed) = (None, false);
         loop {
-            // Its own image may be old, or show nothing.
+            // Always send the request, because the local image may be stale or empty.
             let answer = self.ask(join.clone(), Instant::now() + PATIENCE).await;
             match answer.and_then(|answer| answer.result) {
                 Err(ControllerError::Stopped(_)) => return,
@@ -144,7 +149,7 @@ impl ControllerHandle {
                     tracing::info!(%error, "This node cannot join the metadata quorum yet");
                     said = Some(error);
                 }
-                // It takes a moment until the leader has filled this node.
+                // The leader needs a moment to replicate the metadata to this node.
                 Ok(_) | Err(_) => {}
             }
             tokio::time::sleep(REPEAT).await;
@@ -159,7 +164,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Whether an operator has taken the vote from this node; says so when that is new.
+    /// Returns whether an operator has removed this node from the voters, and logs a warning the first time.
     fn say_if_removed(&self, known: bool) -> bool {
         let standing = self.image().controllers.standing(self.node_id());
         let removed = matches!(standing, Standing::Removed(_));
@@ -173,7 +178,10 @@ impl ControllerHandle {
         removed
     }
 
-    /// Decides a command that came from another node, if this one leads.
+    /// Executes a command forwarded by another node, if this node is the leader, and returns the encoded response.
+    ///
+    /// # Errors
+    /// [`ForwardDecodeError`] if the command cannot be decoded.
     pub async fn decide_forwarded(&self, command: Bytes) -> Result<Bytes, ForwardedError> {
         let command = serde_json::from_slice(&command)?;
         let result = self.decide(command).await.map(|outcome| self.with_observers(outcome));
@@ -199,7 +207,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Waits a moment, or until somebody else leads.
+    /// Waits for a leader change, at most for [`RETRY_BACKOFF`].
     async fn wait_for_leader(&self, before: Option<i32>) -> Option<i32> {
         let mut leader = self.watch_leader();
         let changed = leader.wait_for(|leader| *leader != before);

@@ -1,4 +1,4 @@
-//! How the rest of the broker talks to the controller: start it, submit commands, read the image.
+//! The broker's interface to the controller: starts it, submits commands and reads the image.
 
 pub mod observers;
 
@@ -25,19 +25,19 @@ use crate::raft::node::NodeError;
 use crate::shared::Shared;
 use crate::status::{ControllerState, QuorumStatus};
 
-/// Commands that may be under way; more wait in [`ControllerHandle::submit`].
+/// The maximum number of commands in flight. Further ones wait in [`ControllerHandle::submit`].
 const COMMANDS_IN_FLIGHT_MAX: usize = 1024;
 
-/// Deliveries of other nodes that may wait; more are dropped.
+/// The maximum number of queued message batches from peers. Further ones are dropped.
 const RECEIVED_MAX: usize = 256;
 
-/// Room in the queue beyond these, for events of other kinds.
+/// Extra queue capacity for other events.
 const OTHER_EVENTS_MAX: usize = 16;
 
-/// How long a stopping leader waits for its successor, which takes two messages there and back.
+/// How long a stopping leader waits for the leadership transfer, which takes two round trips.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
-/// Why a controller cannot start.
+/// An error that prevents the controller from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("{}", .0.with_remedy())]
@@ -52,15 +52,15 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct ControllerNode;
 
-/// A started controller. Clones share it; it stops when the last one is dropped.
+/// A handle to a running controller. The controller stops when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     me: Voter,
-    /// The other nodes of the quorum, as the configuration lists them.
+    /// The other voters in the configuration.
     pub(crate) others: Arc<[i32]>,
     events: SyncSender<Event>,
     permits: Arc<Semaphore>,
-    /// Room in the queue for what comes from other nodes.
+    /// Limits the number of queued events from peers.
     room: Arc<Semaphore>,
     peers: Arc<dyn Peers>,
     pub(crate) shared: Arc<Shared>,
@@ -68,7 +68,7 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// The handle of a thread that is yet to start, with its events.
+    /// Creates a handle and the event receiver for a thread that has not started yet.
     pub(crate) fn new(
         config: &ControllerConfig,
         peers: Arc<dyn Peers>,
@@ -104,36 +104,36 @@ impl ControllerHandle {
         Ok((handle, receiver))
     }
 
-    /// The newest image. Empty until [`ControllerHandle::ready`] has returned once.
+    /// Returns the latest image. It is empty until [`ControllerHandle::ready`] has returned once.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.shared.image.load_full()
     }
 
-    /// Takes what another node has sent. Dropped when there is too much: raft says it again.
+    /// Queues raft messages from a peer. They are dropped if the queue is full, and raft retransmits them.
     pub fn receive(&self, from: i32, messages: Vec<RaftMessage>) {
         self.tell(|room| Event::Receive { from, messages, room });
     }
 
-    /// Hears that the connection to another node has ended and could not be made again. If that node
-    /// leads, another is elected at once.
+    /// Reports that the connection to a peer closed and could not be reestablished. If that peer is the leader, an
+    /// election starts immediately.
     pub fn peer_lost(&self, node_id: i32) {
         self.tell(|room| Event::PeerLost { node_id, room });
     }
 
-    /// Hears that a node which was lost can be reached again.
+    /// Reports that a lost peer is reachable again.
     pub fn peer_found(&self, node_id: i32) {
         self.tell(|room| Event::PeerFound { node_id, room });
     }
 
     pub(crate) fn tell(&self, event: impl FnOnce(Room) -> Event) {
         if let Ok(room) = self.room.clone().try_acquire_owned() {
-            // Only a stopped controller has no room left.
+            // The permit reserves queue capacity, so this fails only if the controller has stopped.
             let _stopped = self.events.try_send(event(room));
         }
     }
 
-    /// Decides a command here, if this node leads, and waits until it is committed, replayed and told
-    /// to the listener.
+    /// Executes a command if this node is the leader, and waits until it is committed, applied and published to the
+    /// listener.
     pub(crate) async fn decide(&self, command: Command) -> Result<Outcome, ControllerError> {
         if self.shared.is_bypassed() {
             return Err(ControllerError::NotController { leader: self.leader() });
@@ -147,12 +147,12 @@ impl ControllerHandle {
     }
 
     async fn decide_on_raft_thread(&self, command: Command) -> Result<Outcome, ControllerError> {
-        // The semaphore is never closed, so there always is a permit in the end.
+        // The semaphore is never closed, so this always yields a permit.
         let permit = self.permits.clone().acquire_owned().await.ok();
         let (sender, answer) = oneshot::channel();
         let reply = Box::new(move |result| {
             drop(permit);
-            // The one who asked may have gone away meanwhile.
+            // The caller may have been cancelled.
             let _gone = sender.send(result);
         });
         match self.events.try_send(Event::Submit { command, reply }) {
@@ -164,16 +164,19 @@ impl ControllerHandle {
         answer.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 
-    /// Waits until the image is current.
+    /// Waits until the image has caught up with the quorum, and returns it.
+    ///
+    /// # Errors
+    /// [`ControllerError::Stopped`] if the controller stops first.
     pub async fn ready(&self) -> Result<Arc<MetadataImage>, ControllerError> {
         let mut state = self.state.clone();
         let started = state.wait_for(|state| *state != ControllerState::Starting).await;
-        // This releases the channel's read lock, which `stopped` takes again.
+        // This releases the channel's read lock, which `stopped_error` takes again.
         let is_ready = started.is_ok_and(|state| *state == ControllerState::Ready);
         if is_ready { Ok(self.image()) } else { Err(self.stopped()) }
     }
 
-    /// Watches the controller's life: a broker whose controller has failed must stop too.
+    /// Subscribes to the controller's state. A broker must shut down if its controller fails.
     pub fn state(&self) -> watch::Receiver<ControllerState> {
         self.state.clone()
     }
@@ -183,7 +186,7 @@ impl ControllerHandle {
         self.shared.was_restored.load(Ordering::Acquire)
     }
 
-    /// This node as a member of the quorum.
+    /// Returns the identity of this node in the quorum.
     pub fn me(&self) -> Voter {
         self.me
     }
@@ -192,14 +195,14 @@ impl ControllerHandle {
         self.me.node_id
     }
 
-    /// All who may know the leader: those that the configuration lists, and those who vote by now.
+    /// Returns the nodes that may know the leader: the other configured voters and the other current voters.
     pub(crate) fn others(&self) -> BTreeSet<i32> {
         let image = self.image();
         let voters = image.voters.voters.iter().map(|voter| voter.node_id);
         self.others.iter().copied().chain(voters).filter(|id| *id != self.me.node_id).collect()
     }
 
-    /// Whom of them to ask after this one, each in turn.
+    /// Returns the node to try after `last`, in round-robin order.
     pub(crate) fn next_to_ask(&self, last: Option<i32>) -> Option<i32> {
         let others = self.others();
         let next = last.and_then(|last| others.range(last.saturating_add(1)..).next());
@@ -214,12 +217,12 @@ impl ControllerHandle {
         &self.peers
     }
 
-    /// Whether this node decides everything by itself.
+    /// Returns whether this node is the sole voter.
     pub(crate) fn is_alone(&self) -> bool {
         self.shared.image.load().voters.is_sole_voter(&self.me)
     }
 
-    /// The node that leads the quorum, if one is known.
+    /// Returns the quorum leader, if one is known.
     pub fn leader(&self) -> Option<i32> {
         self.shared.leader()
     }
@@ -228,7 +231,10 @@ impl ControllerHandle {
         self.shared.leader.subscribe()
     }
 
-    /// Waits until the image has replayed this entry.
+    /// Waits until the image includes the entry at `index`.
+    ///
+    /// # Errors
+    /// [`ControllerError::Stopped`] if the controller stops first.
     pub async fn applied(&self, index: u64) -> Result<(), ControllerError> {
         let mut applied = self.shared.applied.subscribe();
         let mut state = self.state.clone();
@@ -237,20 +243,20 @@ impl ControllerHandle {
                 reached.map(|_| ()).map_err(|_| self.stopped())
             }
             over = state.wait_for(ControllerState::is_over) => {
-                // `stopped` takes the channel's read lock again.
+                // `stopped_error` takes the channel's read lock again.
                 drop(over);
                 Err(self.stopped())
             }
         }
     }
 
-    /// The quorum, for DescribeQuorum.
+    /// Returns the local view of the quorum, for DescribeQuorum.
     pub fn quorum_status(&self) -> QuorumStatus {
         self.shared.quorum.lock().clone()
     }
 
-    /// Has another node lead, if this one does and there is one. Waits for it, but not for long: the
-    /// others may be stopping too.
+    /// Transfers quorum leadership to another voter, if this node is the leader. The wait is short, because the other
+    /// nodes may be shutting down too.
     pub async fn hand_over(&self) {
         let me = Some(self.me.node_id);
         if self.is_alone() || self.leader() != me || self.events.try_send(Event::HandOver).is_err()
@@ -259,16 +265,16 @@ impl ControllerHandle {
         }
         let mut leader = self.watch_leader();
         let handed_over = leader.wait_for(|leader| *leader != me);
-        // If nobody takes it, the others elect one when this node is gone.
+        // If the transfer times out, the other voters elect a leader after this node has stopped.
         let _in_time = tokio::time::timeout(HAND_OVER_MAX, handed_over).await;
     }
 
-    /// Hands over the leadership, answers what has been submitted, then stops; returns when the thread
-    /// has let go of the store.
+    /// Transfers leadership, completes the submitted commands and stops. Returns after the raft thread has released the
+    /// store.
     pub async fn shutdown(&self) {
         self.hand_over().await;
         let mut state = self.state.clone();
-        // A full queue cannot be: there is room beyond the commands, which have permits.
+        // The queue cannot be full: permits limit the commands, and there is extra capacity.
         if self.events.try_send(Event::Shutdown).is_ok() {
             let _closed = state.wait_for(ControllerState::is_over).await;
         }

@@ -1,8 +1,8 @@
-//! The metadata image: all the facts of the log up to one position, as one immutable value.
+//! The metadata image: an immutable view of the metadata log up to one position.
 //!
-//! The maps are persistent (imbl), so a clone costs a few reference counts and shares everything
-//! that does not change afterwards. [`apply`] is the only way to change an image; it is a pure
-//! function of the image and the records, the same on every node and at every restart.
+//! The maps are persistent (imbl), so a clone only increments reference counts and shares all unchanged data. [`apply`]
+//! is the only way to change an image. It is a pure function of the image and the records, so every node and every
+//! restart computes the same result.
 
 use std::sync::Arc;
 
@@ -34,12 +34,12 @@ use self::security::{AclsImage, DelegationTokensImage, ScramImage};
 use self::topics::TopicsImage;
 use self::voters::VoterSet;
 
-/// Everything the cluster has agreed on, up to [`MetadataImage::last_applied`].
+/// The committed cluster metadata up to [`MetadataImage::last_applied`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataImage {
     /// `None` only before the first entry of a new cluster is committed.
     pub cluster_id: Option<Arc<str>>,
-    /// Who takes part in the quorum that keeps this.
+    /// The members of the metadata quorum.
     pub voters: Arc<VoterSet>,
     pub controllers: ControllersImage,
     pub topics: TopicsImage,
@@ -49,44 +49,43 @@ pub struct MetadataImage {
     pub producer_ids: ProducerIdsImage,
     pub acls: AclsImage,
     pub scram: ScramImage,
-    /// Kept, not acted on yet.
     pub delegation_tokens: DelegationTokensImage,
     pub client_quotas: ClientQuotasImage,
     /// The last log entry whose records are in this image.
     pub last_applied: LogPosition,
 }
 
-/// An entry of the metadata log. Kafka calls the two numbers offset and epoch.
+/// The position of an entry in the metadata log. Kafka calls the index and term offset and epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub index: u64,
     pub term: u64,
 }
 
-/// So many terms are of one history. Each election takes one: one a minute for thirty years.
+/// The number of terms in one history. At one election per minute, they last thirty years.
 const TERMS_OF_HISTORY: u64 = 1 << 24;
 
-/// How many times the cluster had gone on from what one voter knew (`barnabas storage only-voter`) in this
-/// term. What is said in another history does not continue this one, whatever its index.
+/// Returns the history number of `term`: how many unsafe recoveries (`barnabas storage only-voter`) preceded it. A log
+/// from one history does not continue a log from another, regardless of its indexes.
 pub(crate) fn history_of(term: u64) -> u64 {
     term / TERMS_OF_HISTORY
 }
 
 impl LogPosition {
-    /// In which history this was written: more than the first is there only after a loss.
+    /// Returns the history number of this entry. It is 0 unless the quorum went through an unsafe recovery.
     pub fn history(self) -> u64 {
         history_of(self.term)
     }
 
-    /// Where the next history begins when this is the last position of the old one.
+    /// Returns the first position of the next history, if this is the last position of the current one.
     pub(crate) fn next_history(self) -> LogPosition {
         let term = (self.history() + 1).saturating_mul(TERMS_OF_HISTORY);
         LogPosition { index: self.index + 1, term }
     }
 }
 
-/// A record that contradicts the image it is replayed on: the log is damaged or was written by a
-/// broken release. A node that meets one stops, rather than go on with a state of its own.
+/// A record that contradicts the image, because the log is corrupt or was written by a faulty release. The node stops
+/// rather than diverge from the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     #[error("topic {name} with id {topic_id} already exists")]
@@ -105,7 +104,10 @@ pub enum ApplyError {
     ClusterIdChanged { current: Arc<str>, new: Arc<str> },
 }
 
-/// The image after these records, which are those of the entry at `position`.
+/// Returns the image that results from applying the records of the entry at `position`.
+///
+/// # Errors
+/// [`ApplyError`] if a record contradicts the image.
 pub fn apply(
     image: &MetadataImage,
     position: LogPosition,
@@ -120,14 +122,14 @@ pub fn apply(
 }
 
 impl MetadataImage {
-    /// Whether everybody may do what he may do by the other one, and logs in as he does there.
+    /// Returns whether both images have the same ACLs, SCRAM credentials and delegation tokens.
     pub fn has_access_of(&self, other: &Self) -> bool {
         self.acls == other.acls
             && self.scram == other.scram
             && self.delegation_tokens == other.delegation_tokens
     }
 
-    /// The records that, replayed on an empty image, give this one; its position excepted.
+    /// Calls `write` with the records that rebuild this image, except for its position, from an empty one.
     pub fn to_records(&self, mut write: impl FnMut(MetadataRecord)) {
         if let Some(cluster_id) = &self.cluster_id {
             write(MetadataRecord::ClusterId { cluster_id: cluster_id.clone() });
@@ -193,7 +195,7 @@ impl MetadataImage {
         }
     }
 
-    /// Makes one record true.
+    /// Applies one record.
     pub(crate) fn replay(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         match record {
             MetadataRecord::ClusterId { cluster_id } => self.set_cluster_id(cluster_id)?,

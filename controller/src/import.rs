@@ -1,14 +1,12 @@
-//! Taking over the metadata of an Apache Kafka node: its records become ours, one by one.
+//! Imports the metadata of an Apache Kafka node by converting its records.
 //!
-//! [`Takeover`] replays what `__cluster_metadata-0` holds on a [`MetadataImage`] of ours: the two
-//! mean the same by the same names. [`Takeover::finish`] then either gives the image that this node
-//! goes on with, or all the reasons why it cannot be taken over. Both are pure; the image is made
-//! durable by [`write()`].
+//! [`MetadataImporter`] replays the contents of `__cluster_metadata-0` on a [`MetadataImage`]; both use the same names
+//! for the same concepts. [`MetadataImporter::finish`] returns either the image to start from or all the reasons that
+//! block the import. Neither does I/O: [`write()`] persists the image.
 //!
-//! The image's position is that of Kafka's log, so that broker epochs and the epoch of the features
-//! go on rising. What this release does not act on yet (delegation tokens) is kept. Features that it
-//! does not know, or only at a lower level, cannot be: a node refuses to run with one finalized. They are named in
-//! [`TakenOver::features_lowered`].
+//! The image takes the position of Kafka's log, so that broker epochs and the features epoch keep increasing. A node
+//! does not start with a finalized feature level that it does not support, so such features are lowered or removed.
+//! They are listed in [`ImportedMetadata::features_lowered`].
 
 mod convert;
 mod obstacle;
@@ -30,12 +28,11 @@ use crate::state::features;
 pub use self::obstacle::Obstacle;
 pub use self::write::write;
 
-/// Producer ids that are left out, so that a Kafka that is started on this data again does not give
-/// out those that we have given out: a partition would take one producer's records for repetitions
-/// of the other's.
+/// The number of producer IDs to skip. If Kafka is started on this data again, it must not reuse IDs that Barnabas
+/// allocated, or partitions would treat one producer's records as duplicates of another's.
 const PRODUCER_IDS_LEFT_OUT: i64 = 1 << 32;
 
-/// Why a record of Kafka's log cannot be replayed.
+/// A record in Kafka's metadata log that cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TakeoverError {
     #[error("a {name} contradicts the preceding records: {source}")]
@@ -44,37 +41,38 @@ pub enum TakeoverError {
     UnknownResourceType(i8),
 }
 
-/// What has been read of Kafka's metadata so far.
+/// Accumulates the metadata read from Kafka's log.
 #[derive(Debug, Default)]
 pub struct Takeover {
     image: MetadataImage,
-    /// The records of a change that has begun and not ended: it counts as a whole or not at all.
+    /// The records of an open metadata transaction (KIP-868), which are applied together or not at all.
     open_change: Option<Vec<KafkaMetadata>>,
     voters: BTreeSet<i32>,
     controllers: BTreeSet<i32>,
-    /// The log names the voters (KIP-853), not the configuration.
+    /// Whether the voters come from the log (KIP-853) rather than from the configuration.
     has_dynamic_voters: bool,
     zk_migration_state: i8,
 }
 
+/// A feature whose level was lowered during the import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoweredFeature {
     pub name: Arc<str>,
     pub level_in_kafka: i16,
-    /// 0: this release does not know it.
+    /// The new level, or 0 if this release does not know the feature.
     pub level: i16,
 }
 
-/// An image of ours, and what did not come along.
+/// The result of an import: the image and the features that had to be lowered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TakenOver {
     pub image: MetadataImage,
-    /// Features that Kafka had finalized at a higher level than works here.
+    /// The features that Kafka had finalized at a higher level than this release supports.
     pub features_lowered: Vec<LoweredFeature>,
 }
 
 impl Takeover {
-    /// What a control record says.
+    /// Replays a KRaft control record.
     pub fn quorum(&mut self, record: &QuorumRecord) {
         match record {
             QuorumRecord::LeaderChange(change) => {
@@ -92,7 +90,10 @@ impl Takeover {
         }
     }
 
-    /// Replays the next record.
+    /// Replays the next metadata record.
+    ///
+    /// # Errors
+    /// [`ReplayError`] if the record cannot be converted or contradicts earlier records.
     pub fn replay(&mut self, record: KafkaMetadata) -> Result<(), TakeoverError> {
         match record {
             KafkaMetadata::BeginTransaction(_) => self.open_change = Some(Vec::new()),
@@ -110,14 +111,18 @@ impl Takeover {
         Ok(())
     }
 
-    /// What users log in with, so far.
+    /// Returns the SCRAM credentials read so far.
     pub fn credentials(&self) -> Vec<ScramCredential> {
         self.image.scram.iter().map(|credential| (**credential).clone()).collect()
     }
 
-    /// The image with the log's end as its position. A change without an end does not count: the
-    /// next leader gives it up. A log that ends at offset 0 was formatted and never used: no broker
-    /// has registered yet.
+    /// Returns the image, positioned at the end of Kafka's log.
+    ///
+    /// An open transaction is discarded, because the next leader would abort it. A log that ends at offset 0 was
+    /// formatted but never used, so it has no broker registration.
+    ///
+    /// # Errors
+    /// Every [`ImportBlocker`] that was found.
     pub fn finish(
         mut self,
         node_id: i32,
@@ -171,8 +176,8 @@ impl Takeover {
         self.replay_all(name, &records)
     }
 
-    /// With eligible leader replicas (KIP-966), a clean stop moves the last in-sync replica among
-    /// those: it has everything that was committed, so it is in sync again where it is the only one.
+    /// Moves the only replica of each partition from the ELR back to the ISR. With KIP-966, a clean shutdown moves the
+    /// last ISR member to the ELR, and that replica has all committed records.
     fn elect_eligible(&mut self, node_id: i32) -> Result<(), TakeoverError> {
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {
@@ -204,7 +209,7 @@ impl Takeover {
         Ok(())
     }
 
-    /// The partitions of one topic, or of all of them, lose their eligible leader replicas.
+    /// Returns the records that clear the ELR of one topic, or of all topics if the name is empty.
     fn cleared_elr(&self, record: &ClearElrRecord) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         let named = |name: &str| record.topic_name.is_empty() || *record.topic_name == *name;

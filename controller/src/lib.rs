@@ -1,11 +1,10 @@
-//! The metadata quorum: one replicated log of facts (records), the image that replaying them gives,
-//! and the decisions that add to it.
+//! The metadata quorum: a replicated log of metadata records, the image built by replaying them, and the controller
+//! logic that produces new records.
 //!
-//! A [`Command`] is decided by the leader alone: [`decide`] is a pure function of an image, the
-//! command and its [`Context`], and yields the records that make it true together with the answer.
-//! The records of one command are one raft entry, so they happen together or not at all. Every node
-//! replays committed records with [`apply`], which is pure too. Readers hold one immutable
-//! [`MetadataImage`] and are told what changed by a [`MetadataDelta`].
+//! Only the leader executes a [`Command`]. [`decide`] is a pure function of an image, the command and its [`Context`],
+//! and returns the records to append along with the outcome. The records of one command form one raft entry, so they
+//! are atomic. Every node replays committed records with [`apply`], which is also pure. Readers hold an immutable
+//! [`MetadataImage`] and learn about changes from a [`MetadataDelta`].
 
 pub mod acl;
 pub mod broken_links;

@@ -1,12 +1,12 @@
-//! Who takes part in the quorum, and in which steps that changes. Decided by the leader alone, from
-//! what it knows at that moment; the log says what came of it.
+//! Plans changes to the quorum membership. The leader chooses each step from its current view, and the log records the
+//! result.
 //!
-//! A new member first learns everything, without a vote. Those who have learned it become voters in one
-//! joint change, which needs a majority of the voters before and of those after. With it goes who had
-//! the same node id: a node that lost its directory comes back as another member.
+//! A new member first catches up as a learner, without a vote. Learners that have caught up become voters in one joint
+//! consensus change, which needs a majority of both the old and the new voters. That change also removes any voter with
+//! the same node ID, because a node that lost its directory returns as a different member.
 //!
-//! Who shall vote is what the configuration lists, unless an operator has said otherwise: that stands in
-//! the image ([`Standing`]), so that every later leader goes on with it.
+//! The configuration lists the desired voters, unless an operator overrides it. Overrides ([`VoterOverride`]) are
+//! stored in the image, so that later leaders honor them.
 
 use std::sync::Arc;
 
@@ -17,47 +17,46 @@ use crate::error::ApiError;
 use crate::image::controllers::{ControllerEndpoint, ControllersImage, Standing};
 use crate::image::voters::{Voter, VoterSet};
 
-/// A change of the voters that somebody asks for.
+/// A requested change to the quorum membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VoterChange {
-    /// A node asks to be taken in, and says where it is. It votes if it shall.
+    /// A node requests to join and advertises its endpoint. It becomes a voter if it is a desired one.
     Join { voter: Voter, endpoint: Option<ControllerEndpoint> },
-    /// AddRaftVoter: a node that follows votes from now on, listed or not.
+    /// AddRaftVoter: makes an observer a voter, regardless of the configuration.
     Add(Voter),
-    /// RemoveRaftVoter: it only follows from now on, listed or not.
+    /// RemoveRaftVoter: makes a voter an observer, regardless of the configuration.
     Remove(Voter),
 }
 
-/// What the leader knows.
+/// The leader's current view of the quorum membership.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub me: Voter,
     pub members: Arc<VoterSet>,
-    /// The node ids that the configuration lists.
+    /// The node IDs of the voters in the configuration.
     pub listed: Vec<i32>,
     pub controllers: ControllersImage,
-    /// Who asks to be a member.
+    /// The nodes that have requested to join.
     pub joining: Vec<Voter>,
-    /// Who follows, and was not heard of for minutes.
+    /// Learners that have not responded for minutes.
     pub gone: Vec<Voter>,
-    /// Members that have the whole log, or nearly.
+    /// Members that have all or nearly all of the log.
     pub caught_up: Vec<Voter>,
-    /// Members that were heard of within the last moments.
+    /// Members that have responded recently.
     pub alive: Vec<Voter>,
 }
 
-/// The next step towards what is wanted. Only one is under way at a time.
+/// The next step toward the desired membership. Only one step is in progress at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// These are to be the members.
+    /// Change the membership to this set.
     Change(VoterSet),
-    /// The leadership is to go to this voter first: a leader that removes itself would go on leading
-    /// those whom it has left.
+    /// Transfer leadership to this voter first. A leader that removed itself would otherwise keep leading the quorum.
     HandOver(Voter),
 }
 
 impl VoterChange {
-    /// Whom it is about.
+    /// Returns the member that the change applies to.
     pub fn voter(&self) -> &Voter {
         match self {
             VoterChange::Join { voter, .. }
@@ -66,7 +65,7 @@ impl VoterChange {
         }
     }
 
-    /// Whether it has been made, and what makes it so is committed.
+    /// Returns whether the change is complete in the given committed state.
     pub fn is_done(&self, members: &VoterSet, controllers: &ControllersImage) -> bool {
         let settled = members.outgoing.is_empty();
         match self {
@@ -88,8 +87,10 @@ impl VoterChange {
 }
 
 impl View {
-    /// Why a change must not be. Whoever asks again, because the leader was lost before its answer, is
-    /// answered as the first time.
+    /// Validates a change. It is idempotent, so a retry after a leader failure gets the same result.
+    ///
+    /// # Errors
+    /// `DUPLICATE_VOTER` if the node ID is in use, or `VOTER_NOT_FOUND` if the voter is unknown or the last one.
     pub fn check(&self, change: &VoterChange) -> Result<(), ApiError> {
         match change {
             VoterChange::Join { voter, .. } => self.check_join(voter),
@@ -155,7 +156,7 @@ impl View {
         matches!(self.standing(voter), Standing::Removed(_))
     }
 
-    /// The node ids that shall vote.
+    /// Returns the node IDs of the desired voters.
     fn wanted(&self) -> Vec<i32> {
         let added =
             self.controllers.iter().filter(|one| matches!(one.standing, Standing::Added(_)));
@@ -165,11 +166,11 @@ impl View {
         wanted
     }
 
-    /// What to do now, if anything.
+    /// Returns the next step, or `None` if there is nothing to do now.
     pub fn next(&self) -> Option<Step> {
         let members = &self.members;
         if !members.outgoing.is_empty() {
-            // It may be a former leader that has begun this.
+            // Leave joint consensus first. A previous leader may have entered it.
             return Some(Step::Change(VoterSet {
                 outgoing: Vec::new(),
                 ..VoterSet::clone(members)
@@ -192,7 +193,7 @@ impl View {
         Some(Step::Change(self.with_voters(voters)))
     }
 
-    /// One that is gone, or that has come back as another member meanwhile.
+    /// Removes a learner that has expired or has returned with a new directory ID.
     fn remove_learner(&self) -> Option<VoterSet> {
         let mut learners = self.members.learners.clone();
         let came_back =
@@ -209,11 +210,10 @@ impl View {
         Some(VoterSet { learners, ..VoterSet::clone(&self.members) })
     }
 
-    /// The learners that may vote from now on.
+    /// Promotes the desired learners that have caught up.
     ///
-    /// Whoever takes the place of another does so at once, and so does whom an operator has named. More
-    /// voters come only in such numbers that the quorum bears the loss of more nodes than before, or
-    /// when all who are wanted are there: two voters stand still with the loss of either.
+    /// A learner that replaces a voter or that an operator added is promoted immediately. Others are promoted only if
+    /// that increases fault tolerance or completes the desired set: a quorum of two stops when either voter fails.
     fn promote(&self) -> Option<VoterSet> {
         let (members, wanted) = (&self.members, self.wanted());
         let is_ready = |learner: &&Voter| {
@@ -243,7 +243,7 @@ impl View {
         Some(self.with_voters(voters))
     }
 
-    /// A joint change to these voters.
+    /// Returns the joint consensus configuration that changes to these voters.
     fn with_voters(&self, voters: Vec<Voter>) -> VoterSet {
         let mut learners = self.members.learners.clone();
         learners.retain(|learner| !voters.contains(learner));

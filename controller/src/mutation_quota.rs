@@ -1,8 +1,8 @@
-//! How many partitions a second each client may create and delete (KIP-599).
+//! The controller mutation quota: how many partitions per second a client may create and delete (KIP-599).
 //!
-//! The active controller keeps a bucket of tokens for each client that has a quota: so it holds for the
-//! whole cluster, whichever brokers the client asks. A decision gets a [`Purse`] with what is in the
-//! bucket, and gives it back; it stays a pure function. A new active controller begins with full buckets.
+//! The active controller keeps a token bucket for each client that has a quota, so the quota applies across all
+//! brokers. A command receives the bucket's tokens as a [`MutationBudget`] and returns the remainder, which keeps the
+//! command a pure function. A new active controller starts with full buckets.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,23 +13,23 @@ use crate::command::MutatingClient;
 use crate::error::ApiError;
 use crate::image::client_quotas::{ClientQuotasImage, QuotaKey, Share};
 
-/// Buckets beyond which those that are full again are dropped.
+/// Above this number of buckets, those that have refilled are dropped.
 const BUCKETS_KEPT: usize = 1000;
 
-/// How often they are looked for.
+/// The interval between scans for refilled buckets.
 const TIDY_INTERVAL_MS: u64 = 1000;
 
-/// When there are so many, further clients share one with all of their user: ids are made up, users are not.
+/// Above this number of buckets, new clients share one bucket per user. A client can invent IDs, but not users.
 const BUCKETS_MAX: usize = 100_000;
 
-/// A client id that has more bytes is kept as its hash.
+/// Longer client IDs are stored as a hash.
 const CLIENT_ID_BYTES_MAX: usize = 128;
 
-/// What one request may still create and delete. Whoever has no quota has no end of it.
+/// The partition mutations that one request may still perform. It is unlimited for a client without a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Purse {
     limit: Option<PurseLimit>,
-    /// For how long the client is to be silent, zero if its quota is not exhausted.
+    /// The throttle time for the client, or 0 if its quota is not exhausted.
     pub throttle_ms: i64,
 }
 
@@ -40,7 +40,7 @@ struct PurseLimit {
     is_strict: bool,
 }
 
-/// The tokens of all clients that have a quota.
+/// The token buckets of all clients that have a quota.
 #[derive(Debug, Default)]
 pub(crate) struct Buckets {
     by_share: HashMap<Share, Bucket>,
@@ -51,13 +51,13 @@ pub(crate) struct Buckets {
 struct Bucket {
     tokens: f64,
     at_ms: i64,
-    /// When it is full again at the latest.
+    /// The time by which the bucket has refilled.
     full_ms: i64,
 }
 
 impl Purse {
-    /// Pays for partitions. As in Kafka any number may be had as long as the quota is not exhausted, and
-    /// nothing once it is.
+    /// Charges for `partitions` mutations. As in Kafka, any number is allowed until the quota is exhausted, and none
+    /// after that.
     pub(crate) fn pay(&mut self, partitions: usize) -> Result<(), ApiError> {
         let Some(limit) = &mut self.limit else { return Ok(()) };
         let is_refused = limit.is_strict && limit.tokens < 0.0;
@@ -75,7 +75,8 @@ impl Purse {
 }
 
 impl Buckets {
-    /// What a client may use now. `burst_s`: a client that was silent may use so many seconds' worth.
+    /// Returns a client's current budget and its quota scope. An idle client accumulates up to `burst_s` seconds of
+    /// quota.
     pub(crate) fn purse(
         &mut self,
         quotas: &ClientQuotasImage,
@@ -106,7 +107,7 @@ impl Buckets {
         (Purse { limit: Some(limit), throttle_ms: 0 }, share)
     }
 
-    /// Takes back what a decision has left.
+    /// Stores the tokens that remain after a command.
     pub(crate) fn give_back(&mut self, share: Share, purse: &Purse, burst_s: f64, now_ms: i64) {
         let Some(PurseLimit { tokens, per_second, .. }) = purse.limit else { return };
         let missing_s = burst_s - tokens / per_second;
@@ -141,8 +142,7 @@ mod tests {
         MutatingClient { user: user.into(), client_id: "a".into(), understands_refusal }
     }
 
-    /// Creates topics of so many partitions, one request after the other at once. Which were refused, and
-    /// for how long the last one throttles.
+    /// Creates topics with these partition counts in one request. Returns which were rejected, and the throttle time.
     fn create(
         buckets: &mut Buckets,
         client: &MutatingClient,
@@ -158,12 +158,12 @@ mod tests {
     #[test]
     fn whoever_has_used_up_his_quota_is_refused_until_it_is_paid_back() {
         let (mut buckets, alice) = (Buckets::default(), client("alice", true));
-        // 22 are there; the last one that begins with some may have any number.
+        // The bucket holds 22 tokens. A mutation of any size is allowed while some remain.
         assert_eq!(create(&mut buckets, &alice, &[20, 10, 1], 0), (vec![false, false, true], 4000));
         assert_eq!(create(&mut buckets, &alice, &[1], 3999), (vec![true], 1));
         assert_eq!(create(&mut buckets, &alice, &[1], 4000), (vec![false], 0));
         assert_eq!(create(&mut buckets, &client("bob", true), &[1000, 1], 0).0, [false, false]);
-        // An older client is not refused, and waits.
+        // An older client is throttled but not rejected.
         let old = client("alice", false);
         assert_eq!(create(&mut buckets, &old, &[1], 4000), (vec![false], 1000));
     }

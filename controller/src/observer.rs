@@ -1,6 +1,8 @@
-//! The metadata on a node that does not vote (`process.roles=broker`): it pulls what is committed from
-//! the voters (`serving.rs` is their side) and replays it. It keeps nothing on its disk, since a broker that starts has to ask the
-//! quorum anyway, and it goes on with what it has when the quorum is gone.
+//! The metadata observer of a node that does not vote (`process.roles=broker`).
+//!
+//! It fetches committed entries from the voters (`serving.rs` is their side) and replays them. It stores nothing on
+//! disk, because a starting broker has to contact the quorum anyway. If the quorum is unavailable, it keeps its last
+//! image.
 
 pub(crate) mod fallback;
 
@@ -27,13 +29,16 @@ use crate::shared::Shared;
 use crate::state::features;
 use crate::status::{ControllerState, QuorumStatus, VoterStatus};
 
-/// Between two attempts when no voter answers.
+/// The backoff after a failed fetch.
 const RETRY: Duration = Duration::from_millis(200);
 
 impl ControllerNode {
-    /// Starts a node that follows the quorum without a part in it. Must be called from a runtime;
-    /// the rest is as with [`ControllerNode::start`], but that it ends only by
-    /// [`ControllerHandle::shutdown`].
+    /// Starts an observer, which follows the quorum without being a member. Must be called within a Tokio runtime.
+    ///
+    /// It behaves like [`ControllerNode::start`], except that only [`ControllerHandle::shutdown`] stops it.
+    ///
+    /// # Errors
+    /// [`StartError`] if the node ID is negative or a thread cannot be spawned.
     pub fn observe(
         config: ControllerConfig,
         listener: Listener,
@@ -59,8 +64,8 @@ impl ControllerNode {
     }
 }
 
-/// Asks the leader, which tells who asks how far observers are; when it is unknown or does not answer, the
-/// voters in turn. When none of them does, nobody is known to lead.
+/// Fetches from the leader, so that DescribeQuorum reports this observer's progress. If the leader is unknown or
+/// unreachable, tries the voters in turn. If none responds, clears the known leader.
 async fn pull(handle: ControllerHandle) {
     let mut turn = None;
     let mut last = LogPosition::default();
@@ -77,17 +82,17 @@ async fn pull(handle: ControllerHandle) {
                 handle.tell(|room| Event::Fetched(Fetched { response, replayed: sender, room }));
                 match replayed.await {
                     Ok(applied) => last = applied,
-                    // This node ends.
+                    // The node is shutting down.
                     Err(_) => tokio::time::sleep(RETRY).await,
                 }
-                // Who knows no leader may be cut off from the others, and would say so for ever.
+                // A voter that knows no leader may be isolated, so do not keep fetching from it.
                 leader = handle.leader();
                 unanswered = 0;
             }
             Ok(_) | Err(_) => {
                 leader = None;
                 unanswered += 1;
-                // The first may have been the leader, who is asked out of turn.
+                // The first failure may have been the leader, which is tried outside the rotation.
                 if unanswered > handle.others().len() {
                     let status = QuorumStatus { leader: None, ..handle.quorum_status() };
                     handle.shared().set_quorum(status);
@@ -111,6 +116,7 @@ fn fetch_request(handle: &ControllerHandle, last: LogPosition, max_wait: Duratio
     }
 }
 
+/// Returns whether the response contains log data or reports that the logs have diverged.
 fn is_about_the_log(response: &Response) -> bool {
     [ErrorCode::None.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&response.error_code)
 }
@@ -118,9 +124,9 @@ fn is_about_the_log(response: &Response) -> bool {
 struct Observer {
     config: ControllerConfig,
     image: MetadataImage,
-    /// Whether the image has been what a voter knew.
+    /// Whether the image has ever caught up with a voter.
     is_current: bool,
-    /// The position of the image that was published last.
+    /// The position of the last published image.
     published: LogPosition,
     publications: Publications,
     shared: Arc<Shared>,
@@ -139,11 +145,11 @@ impl Observer {
                         tracing::error!(reason = %error, "Cannot apply the metadata fetched from the quorum");
                         break ControllerState::Failed(error.to_string().into());
                     }
-                    // The one who pulls may have stopped.
+                    // The fetch task may have stopped.
                     let _stopped = replayed.send(self.image.last_applied);
                 }
                 Ok(Event::Shutdown) | Err(_) => break ControllerState::Stopped,
-                // What voters say to each other.
+                // The remaining events concern only voters.
                 Ok(_) => {}
             }
         };
@@ -153,7 +159,7 @@ impl Observer {
 
     fn take(&mut self, response: Response) -> Result<(), NodeError> {
         if response.error_code != ErrorCode::None.code() {
-            // Deleted would be whatever the cluster does not know any more.
+            // Following a diverged log would delete all data that the cluster no longer knows about.
             return Err(NodeError::Parted);
         }
         if let Some(bytes) = response.snapshot {
@@ -164,7 +170,7 @@ impl Observer {
         }
         for QuorumEntry { index, term, content } in response.entries {
             let at = LogPosition { index: index.cast_unsigned(), term: term.cast_unsigned() };
-            // One that answers late may say again what is known.
+            // A late response may repeat entries that are already applied.
             if at.index == self.image.last_applied.index + 1 {
                 replay_entry(&mut self.image, &store::entry_of(at, content.to_vec()))?;
             }
@@ -176,7 +182,7 @@ impl Observer {
             && features::is_bootstrapped(&self.image);
         self.is_current |= becomes_current;
         self.shared.set_quorum(self.status(response.leader_id, response.leader_epoch, applied + 1));
-        // Nobody hears of an image that is older than what the cluster knew at the start.
+        // Never publish an image that is older than the state of the cluster at startup.
         if self.is_current && self.published != self.image.last_applied {
             self.published = self.image.last_applied;
             self.publications.publish(Publication {

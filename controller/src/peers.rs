@@ -1,5 +1,5 @@
-//! What the controller wants of the network: messages to other nodes, and commands to the one that
-//! leads. The broker brings it.
+//! The network interface that the controller needs: raft messages, forwarded commands and observer fetches. The broker
+//! implements it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,21 +8,19 @@ use bytes::Bytes;
 use protocol_codec::messages::quorum_fetch;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 
-/// A future that owns what it needs.
+/// A boxed `'static` future.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The way to the other nodes.
+/// The transport to the other nodes of the quorum.
 pub trait Peers: Send + Sync + std::fmt::Debug {
-    /// Sends messages soon, in this order, or drops them: raft says everything again. Must not wait:
-    /// the raft thread calls it.
+    /// Queues messages for in-order delivery, or drops them, because raft retransmits. Must not block: the raft thread
+    /// calls it.
     fn send(&self, node_id: i32, messages: Vec<RaftMessage>);
 
-    /// Has another node decide a command with [`crate::ControllerHandle::decide_forwarded`], and
-    /// brings its answer.
+    /// Sends a command to [`crate::ControllerHandle::decide_forwarded`] on another node and returns its response.
     fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>>;
 
-    /// Asks a voter with [`crate::ControllerHandle::serve_fetch`] for what is committed. Only nodes
-    /// that do not vote need this.
+    /// Fetches committed entries from [`crate::ControllerHandle::serve_fetch`] on a voter. Only observers need this.
     fn fetch(
         &self,
         _node_id: i32,
@@ -32,17 +30,17 @@ pub trait Peers: Send + Sync + std::fmt::Debug {
     }
 }
 
-/// Why a forwarded command has no answer.
+/// The reason that a forwarded command has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    /// It is safe to try again.
+    /// It is safe to retry.
     #[error("the command was not sent")]
     NotSent,
     #[error("the command was sent but no response arrived; it may or may not have been executed")]
     NoAnswer,
 }
 
-/// For a node that is its own quorum.
+/// The [`Peers`] of a single-node quorum.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 

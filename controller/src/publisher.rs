@@ -1,11 +1,11 @@
-//! The thread that tells the rest of the broker what the quorum has agreed on.
+//! The thread that publishes committed metadata to the rest of the broker.
 //!
-//! Listeners make and delete logs, look names up and follow settings. None of that may hold up the
-//! raft thread, which owes heartbeats to others; so it only leaves a [`Publication`] here and goes
-//! on. What comes while a listener is busy is told together afterwards.
+//! Listeners create and delete logs, resolve host names and apply configs. That work must not delay the raft thread's
+//! heartbeats, so the raft thread only queues a [`Publication`]. Publications that arrive while the listener is busy
+//! are merged.
 //!
-//! Invariants: a listener hears of an image before readers can see it, and both before the commands
-//! that made it are answered.
+//! Invariant: the listener sees an image before readers do, and both see it before the commands that produced it
+//! complete.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,31 +19,30 @@ use crate::image::{LogPosition, MetadataImage};
 use crate::shared::Shared;
 use crate::status::ControllerState;
 
-/// Is told of each new image before anyone can see it. Gets what changed, then the image.
+/// A callback that receives each delta and new image before readers can see the image.
 pub type Listener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;
 
-/// Takes the answer to one command.
+/// A callback that receives the result of one command.
 pub type Reply = Box<dyn FnOnce(Result<Outcome, ControllerError>) + Send>;
 
-/// What a node has to tell since it was last asked. Commands in flight bound its size.
+/// The output of a node since the previous publication. Its size is bounded by the commands in flight.
 #[derive(Default)]
 pub struct Publication {
-    /// The newest image, if there is a newer one.
+    /// The latest image, if it changed.
     pub image: Option<Arc<MetadataImage>>,
-    /// Answers that may leave once the image is told.
+    /// The outcomes to deliver after the image is published.
     pub answers: Vec<(Reply, Outcome)>,
-    /// Whether the node has just caught up with the quorum: the image says what the cluster is, and
-    /// not only what this node once knew.
+    /// Whether the node has just caught up with the quorum, so that the image is no longer stale.
     pub is_current: bool,
 }
 
 impl Publication {
-    /// Whether there is nothing to tell.
+    /// Returns whether there is nothing to publish.
     pub fn is_empty(&self) -> bool {
         self.image.is_none() && self.answers.is_empty() && !self.is_current
     }
 
-    /// Sends the answers.
+    /// Delivers the outcomes to their callers.
     pub fn answer(self) {
         for (reply, outcome) in self.answers {
             reply(Ok(outcome));
@@ -67,7 +66,7 @@ impl std::fmt::Debug for Publication {
     }
 }
 
-/// Where the raft thread leaves what is to be told.
+/// Passes publications from the raft thread to the publisher thread.
 #[derive(Default)]
 struct Tray {
     next: Mutex<Next>,
@@ -77,7 +76,7 @@ struct Tray {
 #[derive(Default)]
 struct Next {
     publication: Publication,
-    /// The position of the newest image that was ever left here.
+    /// The position of the newest image ever queued.
     newest: LogPosition,
     is_last: bool,
 }
@@ -104,7 +103,7 @@ impl Publications {
     }
 }
 
-/// The running thread. Dropping it waits until everything is told.
+/// The handle of the publisher thread. Dropping it waits until everything is published.
 pub(crate) struct Publisher {
     tray: Arc<Tray>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -121,7 +120,7 @@ impl Publisher {
         Ok(Publisher { tray, thread: Some(thread) })
     }
 
-    /// Has this told soon.
+    /// Queues a publication.
     pub(crate) fn publish(&self, publication: Publication) {
         self.publications().publish(publication);
     }
@@ -136,14 +135,14 @@ impl Drop for Publisher {
         self.tray.next.lock().is_last = true;
         self.tray.filled.notify_one();
         if let Some(thread) = self.thread.take() {
-            // Its panics are caught where they happen.
+            // The thread catches the listener's panics itself.
             let _ended = thread.join();
         }
     }
 }
 
 impl Tray {
-    /// Waits for something to tell. `None`: nothing more will come.
+    /// Waits for the next publication. Returns `None` once the mailbox is closed and empty.
     fn take(&self) -> Option<Publication> {
         let mut next = self.next.lock();
         while next.publication.is_empty() && !next.is_last {
@@ -174,7 +173,7 @@ impl Telling {
     }
 
     fn tell(&mut self, image: Arc<MetadataImage>) {
-        // What the listener leaves half done is its own to repair; the log goes on.
+        // A listener that panics must repair its own partial work. Publishing continues.
         let told = catch_unwind(AssertUnwindSafe(|| {
             let delta = MetadataDelta::between(&self.told, &image);
             if !delta.is_empty() {
@@ -190,7 +189,7 @@ impl Telling {
     }
 }
 
-/// What a panic said.
+/// Returns the message of a panic payload.
 pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     panic
         .downcast_ref::<&str>()

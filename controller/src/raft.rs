@@ -1,15 +1,14 @@
-//! The raft node: consensus from the `raft` crate (`RawNode`, which does no I/O), its store, and the
-//! thread that drives both.
+//! The raft node: consensus from the `raft` crate (`RawNode`, which does no I/O), its store, and the thread that drives
+//! both.
 //!
-//! - [`store`]: what a node must keep, as a trait; [`sled_store`] on disk, [`mem_store`] in memory.
-//! - [`node`]: proposals, replay, snapshots; everything but threads and time, so that tests drive
-//!   several nodes in one thread.
+//! - [`store`]: the trait for a node's durable state, implemented by [`sled_store`] and [`mem_store`].
+//! - [`node`]: proposals, replay and snapshots. It has no threads or clock, so tests can run several nodes at once.
 //! - [`driver`]: the thread around a node, with its queue, clock and snapshot writer.
-//! - `conf_change`: who takes part, in raft's words.
-//! - [`message`]: what goes from node to node.
-//! - [`look`]: what a stopped node knows, for commands that change nothing.
-//! - `recovery`: how a voter rejoins after it was restored from a backup.
-//! - [`survivor`]: how one voter goes on when most are gone for good.
+//! - `conf_change`: converts the membership to raft's configuration types.
+//! - [`message`]: the messages between nodes.
+//! - [`inspect`]: reads the metadata of a stopped node, for read-only commands.
+//! - `recovery`: rejoins the quorum after a restore from a backup.
+//! - [`unsafe_recovery`]: continues with one voter after the majority is permanently lost.
 
 mod conf_change;
 mod contacts;

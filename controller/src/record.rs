@@ -1,7 +1,7 @@
-//! The records of the metadata log: facts, named as Kafka names them.
+//! The records of the metadata log, named as in Kafka.
 //!
-//! A record says what is true from its entry on; replaying it needs no decision. The bytes of a
-//! record, and what a reader does with records newer than itself, are in [`encoding`].
+//! A record states a result, so replaying it involves no decisions. [`encoding`] defines the format and how readers
+//! handle records from newer releases.
 
 pub mod encoding;
 mod wire;

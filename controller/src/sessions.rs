@@ -1,7 +1,7 @@
-//! Which brokers still give signs of life. Only the active controller asks, and nobody else knows: a
-//! new one begins with an empty [`Sessions`], which gives every broker a full session.
+//! Broker sessions. Only the active controller tracks them, in memory. A new controller starts with empty
+//! [`BrokerSessions`], which gives every broker a full session timeout.
 //!
-//! Times are milliseconds of a clock that is never set back.
+//! Times are milliseconds on a monotonic clock.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct Sessions {
     /// `broker.session.timeout.ms`.
     timeout_ms: i64,
     by_broker: BTreeMap<i32, Session>,
-    /// The entry by which each silent broker was fenced.
+    /// The index of the entry that fenced each unresponsive broker.
     fenced_at: BTreeMap<i32, u64>,
     /// The broken links that the heartbeats report.
     pub links: BrokenLinks,
@@ -24,11 +24,11 @@ pub struct Sessions {
 struct Session {
     broker_epoch: i64,
     last_contact_ms: i64,
-    /// The last entry of the metadata log that it acts by.
+    /// The index of the last metadata entry that the broker has applied.
     applied: u64,
 }
 
-/// A broker that fell silent, as [`crate::Command::FenceBroker`] wants it named.
+/// A broker whose session has expired, with the fields that [`crate::Command::FenceBroker`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
     pub broker_id: i32,
@@ -36,6 +36,7 @@ pub struct Expired {
 }
 
 impl Sessions {
+    /// Creates an empty session table with this session timeout.
     pub fn new(timeout_ms: i64) -> Self {
         Sessions {
             timeout_ms,
@@ -45,8 +46,8 @@ impl Sessions {
         }
     }
 
-    /// A heartbeat has arrived. It counts from its arrival: that a busy controller looks at it late
-    /// is no fault of the broker's. One of an older registration counts for nothing.
+    /// Records a heartbeat, so that a broker is not penalized if a busy controller executes the command late. A
+    /// heartbeat with an older broker epoch is ignored.
     pub fn touch(&mut self, broker_id: i32, broker_epoch: i64, applied: u64, now_ms: i64) {
         let session = Session { broker_epoch, last_contact_ms: now_ms, applied };
         let current = self.by_broker.entry(broker_id).or_insert(session);
@@ -55,7 +56,7 @@ impl Sessions {
         }
     }
 
-    /// The last entry that all unfenced brokers act by, but for one that need not say it.
+    /// Returns the highest index that all unfenced brokers other than `except` have applied.
     pub fn applied_by_all(&self, brokers: &BrokersImage, except: i32) -> u64 {
         let others = brokers.unfenced().filter(|broker| broker.id != except);
         let applied = others.map(|broker| {
@@ -67,20 +68,20 @@ impl Sessions {
         applied.min().unwrap_or(u64::MAX)
     }
 
-    /// A silent broker is fenced by this entry.
+    /// Records the index of the entry that fences an unresponsive broker.
     pub fn fence(&mut self, broker_id: i32, index: u64) {
         self.fenced_at.insert(broker_id, index);
     }
 
-    /// Whether a heartbeat proves that a broker lives, which has read the metadata up to `applied`. What
-    /// a dead one had sent may arrive after it was fenced, and must not have it serve again: one that
-    /// lives soon says that it knows of it.
+    /// Returns whether a heartbeat that reports `applied` proves that the broker is alive. A heartbeat that a dead
+    /// broker sent earlier can arrive after the fencing and must not unfence it. A live broker soon reports that it has
+    /// applied the fencing entry.
     pub fn is_proof(&self, broker_id: i32, applied: u64) -> bool {
         self.fenced_at.get(&broker_id).is_none_or(|at| applied >= *at)
     }
 
-    /// The unfenced brokers whose session is over. They are named again at the next call if they
-    /// are not fenced by then. One that is seen here first gets a full session from now on.
+    /// Returns the unfenced brokers whose session has expired, on every call until they are fenced. A broker that has
+    /// no session yet gets a full one.
     pub fn expired(&mut self, brokers: &BrokersImage, now_ms: i64) -> Vec<Expired> {
         self.by_broker.retain(|id, _| brokers.get(*id).is_some_and(|broker| !broker.fenced));
         let mut expired = Vec::new();

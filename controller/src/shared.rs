@@ -13,15 +13,15 @@ use self::observers::Observers;
 use crate::image::MetadataImage;
 use crate::status::{ControllerState, QuorumStatus};
 
-/// What the driver's thread shows to the handles.
+/// The state that the raft thread shares with the handles.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) image: ArcSwap<MetadataImage>,
-    /// The last entry in the image.
+    /// The index of the last entry in the image.
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) quorum: Mutex<QuorumStatus>,
     pub(crate) leader: watch::Sender<Option<i32>>,
-    /// Who follows this node without a vote.
+    /// The observers that fetch from this node.
     pub(crate) observers: Mutex<Observers>,
     pub(crate) state: watch::Sender<ControllerState>,
     /// The number of rounds that the raft thread has completed.

@@ -13,13 +13,16 @@ use crate::raft::node::Node;
 use crate::raft::store::RaftStore;
 
 impl ControllerNode {
-    /// Opens what the store holds and starts the node's thread. A sole voter leads at once; wait
-    /// with [`ControllerHandle::ready`] before using the image. A node that is listed asks to be taken
-    /// in whenever it is no member, on the runtime from which this is called, until it is shut down.
+    /// Loads the store and starts the raft thread.
     ///
-    /// `listener` runs on a thread of its own for new images, before readers see them and before
-    /// the commands that made them are answered. Its first delta is against an empty image, so that it
-    /// holds everything there is. It must not wait for a command.
+    /// A sole voter becomes leader immediately. Wait for [`ControllerHandle::ready`] before using the image. Until
+    /// shutdown, a configured voter that is not a member requests to join, in a task on the caller's runtime.
+    ///
+    /// `listener` is called on its own thread for each new image, before readers see the image and before the commands
+    /// that produced it complete. Its first delta is against an empty image. It must not wait for a command.
+    ///
+    /// # Errors
+    /// [`StartError`] if the node ID is negative, the store cannot be loaded or a thread cannot be spawned.
     pub fn start(
         config: ControllerConfig,
         store: Box<dyn RaftStore>,
@@ -31,7 +34,7 @@ impl ControllerNode {
         let (takes_part, endpoint) = (config.listed.contains(&me.node_id), config.endpoint.clone());
         let (handle, receiver) = ControllerHandle::new(&config, peers.clone())?;
         let node = Node::new(config.clone(), store, rules)?;
-        // What it knows may be old: another member may have taken its place since.
+        // The local metadata may be stale: another member may have replaced this node.
         let may_be_new = takes_part && !node.image().voters.is_sole_voter(&me);
         let shared = handle.shared.clone();
         shared.set_quorum(node.quorum_status());

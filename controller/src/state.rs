@@ -1,9 +1,8 @@
-//! The decisions of the controller: pure functions from an image and a command to records.
+//! The controller's logic: pure functions from an image and a command to records.
 //!
-//! Only the leader decides, on its speculative image (what it has proposed, committed or not).
-//! Nothing here reads a clock or draws randomness: both come in the [`Context`]. What is decided is
-//! written as records, so the rules here may change from release to release without replicas
-//! drifting apart.
+//! Only the leader runs them, on its speculative image, which includes uncommitted proposals. They read no clock and
+//! draw no randomness: both come from the [`DecisionContext`]. Only the resulting records are replicated, so this logic
+//! can change between releases without replicas diverging.
 
 use protocol_codec::ErrorCode;
 
@@ -48,19 +47,19 @@ pub use delete_topics::UNKNOWN_ID;
 #[cfg(test)]
 mod tests;
 
-/// The most records that one user request may cause, as in Kafka.
+/// The maximum number of records that one client request may produce, as in Kafka.
 pub const RECORDS_PER_USER_OP_MAX: usize = 10_000;
 
-/// What a decision may know besides the image and the command.
+/// The inputs of a decision other than the image and the command.
 pub struct Context<'a> {
     pub rules: &'a dyn ConfigRules,
     /// Milliseconds since the epoch.
     pub now_ms: i64,
-    /// Fresh randomness for this command: topic ids and where placement starts.
+    /// Fresh randomness for this command, used for topic IDs and replica placement.
     pub seed: u128,
-    /// The controller that decides.
+    /// The node ID of the active controller.
     pub node_id: i32,
-    /// What whoever asks may still create and delete.
+    /// The client's remaining mutation quota.
     pub purse: Purse,
     /// The logs that brokers have reported for partitions without a leader.
     pub log_reports: &'a LogReports,
@@ -72,16 +71,16 @@ impl std::fmt::Debug for Context<'_> {
     }
 }
 
-/// The records that make a command true, and its answer. Without records nothing is logged.
+/// The records that implement a command, and its outcome. Without records, nothing is appended to the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
     pub records: Vec<MetadataRecord>,
     pub outcome: Outcome,
-    /// What is left of [`Context::purse`].
+    /// The remainder of [`DecisionContext::budget`].
     pub purse: Purse,
 }
 
-/// Decides a command. The answer may be sent once the records are committed.
+/// Computes the records and the outcome of a command. The outcome may be sent once the records are committed.
 #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
 pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -> Decision {
     let mut records = Vec::new();
@@ -195,7 +194,7 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
         Command::AlterUserScramCredentials(ref request) => {
             Outcome::AlterUserScramCredentials(scram::decide(image, request, out))
         }
-        // Raft has a part in these: the node takes them before they come here.
+        // These commands involve raft, so the node handles them before they get here.
         Command::DescribeQuorum => Outcome::DescribeQuorum(QuorumStatus::default()),
         Command::ChangeVoters(_) => {
             Outcome::ChangeVoters(Err(ApiError::bare(ErrorCode::InvalidRequest)))
@@ -204,7 +203,7 @@ pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -
     Decision { records, outcome, purse }
 }
 
-/// The registration of a broker that speaks with its current epoch.
+/// Returns the registration of a broker after checking that `broker_epoch` is current.
 fn checked_broker(
     image: &MetadataImage,
     broker_id: i32,

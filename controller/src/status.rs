@@ -5,37 +5,39 @@ use std::sync::Arc;
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
-/// The quorum as a node sees it. Offsets are those of Kafka: an entry's index, and one more for an end.
+/// One node's view of the quorum. Offsets follow Kafka: an offset is an entry index, and end offsets are exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
     pub leader: Option<i32>,
     pub leader_epoch: i32,
     pub high_watermark: i64,
     pub voters: Vec<VoterStatus>,
-    /// Who gets everything and does not vote.
+    /// The members that replicate the log but do not vote.
     pub observers: Vec<VoterStatus>,
 }
 
+/// The replication state of one voter or observer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterStatus {
     pub node_id: i32,
     pub directory_id: Uuid,
-    /// `None` where only the leader knows.
+    /// `None` if only the leader knows it.
     pub log_end_offset: Option<i64>,
-    /// How long ago the leader heard of it; `None` where only the leader knows, or if it never did.
+    /// The time since the leader's last contact with the node. `None` if there was none, or if only the leader knows
+    /// it.
     pub silent_ms: Option<i64>,
 }
 
-/// The life of a controller.
+/// The lifecycle state of a controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControllerState {
-    /// The image does not yet say what the quorum knew when this node started.
+    /// The image has not yet caught up with the state of the quorum at startup.
     Starting,
     /// The image has caught up with the quorum.
     Ready,
-    /// Stopped as it was told to.
+    /// The controller was shut down.
     Stopped,
-    /// Stopped because it could not go on, for this reason.
+    /// The controller stopped because of this fatal error.
     Failed(Arc<str>),
 }
 

@@ -1,4 +1,4 @@
-//! What the tests of this crate share.
+//! Shared helpers for the tests of this crate.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::raft::store::RaftStore;
 
 pub(crate) mod arbitrary;
 
-/// Rules that accept everything but the value `bad`; `cleanup.policy` is a list.
+/// Config rules that accept every value except `bad`. `cleanup.policy` is the only list.
 #[derive(Debug, Default)]
 pub(crate) struct AnyConfig {
-    /// `min.insync.replicas` in the file of the node that decides: others may have other files.
+    /// The static `min.insync.replicas` of the active controller. Other nodes may have a different one.
     pub(crate) min_insync_replicas: usize,
     /// The value of every metadata limit. `None` means unlimited.
     pub(crate) metadata_limit: Option<usize>,
@@ -86,7 +86,7 @@ impl ConfigRules for AnyConfig {
     }
 }
 
-/// Starts a node that has no others.
+/// Starts a node without peers.
 pub(crate) fn start_alone(
     config: ControllerConfig,
     store: Box<dyn RaftStore>,
@@ -105,7 +105,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(future)
 }
 
-/// Polls all futures together, each at least once before the first is waited for.
+/// Polls all futures concurrently, so that each has started before any is awaited.
 pub(crate) async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
     let mut futures: Vec<_> = futures.map(Box::pin).collect();
     let mut outputs: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();

@@ -1,4 +1,4 @@
-//! What the check of a produced batch costs: `cargo bench -p protocol-codec --bench records`.
+//! Benchmarks the validation of produced batches: `cargo bench -p protocol-codec --bench records`.
 //!
 //! Prints the best of many rounds, so that other load on the machine matters little.
 
@@ -13,7 +13,7 @@ use protocol_codec::records::{
 const NOW_MS: i64 = 1_700_000_000_000;
 const RECORDS: usize = 160;
 
-// Text as records hold it: some of it repeats, some does not.
+// Generates JSON-like text that is partly compressible.
 fn value(len: usize, seed: &mut u32) -> Vec<u8> {
     let mut text = String::new();
     while text.len() < len {
@@ -40,7 +40,7 @@ fn batch(kind: Compression, value_len: usize) -> Bytes {
     }
 }
 
-/// Nanoseconds of one call: the best of 200 rounds of about 200 microseconds.
+/// Returns the nanoseconds per call in the fastest of 200 rounds of about 200 microseconds.
 fn measure(mut call: impl FnMut()) -> f64 {
     let mut calls = 1_u32;
     loop {

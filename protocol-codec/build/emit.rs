@@ -8,9 +8,10 @@ use crate::emit_encode;
 use crate::emit_json;
 use crate::model::{Field, Kind, Schema, Struct, Versions};
 
+/// The result of writing generated code.
 pub type Result<T> = std::result::Result<T, std::fmt::Error>;
 
-/// What the code of a struct needs to know of its message.
+/// The version information that is needed to generate a struct.
 pub struct Context {
     pub first_flexible: Option<i16>,
     /// The versions in which the struct can occur.
@@ -18,7 +19,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// Whether the struct is only in flexible versions, only in others, or in both.
+    /// Returns whether all (`Some(true)`) or none (`Some(false)`) of the struct's versions are flexible, or `None` if
+    /// it depends on the version.
     pub fn always_flexible(&self) -> Option<bool> {
         match self.first_flexible {
             None => Some(false),
@@ -28,7 +30,7 @@ impl Context {
         }
     }
 
-    /// The condition that a version of the struct is in `range`; nothing if it always is.
+    /// Returns an expression that tests whether `version` is in `range`, or `None` if that is always true.
     pub fn condition(&self, range: Versions) -> Option<String> {
         let from = format!("version >= {}", range.min);
         let to = format!("version <= {}", range.max);
@@ -42,16 +44,15 @@ impl Context {
     }
 }
 
-/// What is emitted beside the structs, their decoding and encoding.
+/// Whether to generate JSON output.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Json {
-    /// `write_json`, for what lies in files.
+    /// Generates `write_json`, for structures that are stored in files.
     Written,
-    /// Nothing.
     Absent,
 }
 
-/// The module of a schema, without what depends on its kind.
+/// Generates the module of a schema. `kinds` is extra code for its kind of schema.
 pub fn module(schema: &Schema, kinds: &str, json: Json) -> Result<String> {
     let mut out = String::new();
     writeln!(out, "/// {}", schema.about)?;
@@ -129,7 +130,7 @@ fn emit_message(out: &mut String, schema: &Schema, message: &Struct) -> Result<(
     )
 }
 
-/// A field name as a Rust identifier.
+/// Returns a field name as a Rust identifier, escaping keywords.
 pub fn ident(name: &str) -> String {
     match name {
         "type" | "match" | "ref" => format!("r#{name}"),

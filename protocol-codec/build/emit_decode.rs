@@ -1,11 +1,11 @@
-//! Emits `read`: the decoding of a struct in one of its versions.
+//! Generates each struct's `read` method, which decodes a given version.
 
 use std::fmt::Write as _;
 
 use crate::emit::{Context, Result, ident};
 use crate::model::{Field, Kind, Struct};
 
-/// The method `read` of a struct.
+/// Generates the `read` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "fn read(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{")?;
     let flexible = match (context.always_flexible(), context.first_flexible) {
@@ -54,7 +54,7 @@ fn tags(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "}}")
 }
 
-/// The expression that reads a field in a version that has it.
+/// Returns the expression that reads a field in a version that has it.
 fn value(context: &Context, field: &Field) -> String {
     let Some(nullable) = field.nullable else {
         let plain = read(&field.kind, "");
@@ -67,7 +67,7 @@ fn value(context: &Context, field: &Field) -> String {
         }
         kind => read(kind, "nullable_"),
     };
-    // The range of null is compared with the range of the field, which is all that matters here.
+    // Only the field's own versions matter when testing the nullable range.
     let within = Context { first_flexible: context.first_flexible, versions: field.versions };
     match within.condition(nullable) {
         None => with_null,
@@ -92,7 +92,7 @@ fn read(kind: &Kind, prefix: &str) -> String {
     }
 }
 
-/// The method of `Reader` and `Writer` for a primitive type.
+/// Returns the name of the `Reader` and `Writer` method for a type.
 pub fn method(kind: &Kind) -> &'static str {
     match kind {
         Kind::Bool => "bool",

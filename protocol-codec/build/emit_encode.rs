@@ -1,4 +1,4 @@
-//! Emits `write`: the encoding of a struct in one of its versions.
+//! Generates each struct's `write` method, which encodes a given version.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use crate::emit::{Context, Result, ident};
 use crate::emit_decode::method;
 use crate::model::{Field, Kind, Struct};
 
-/// The method `write` of a struct.
+/// Generates the `write` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "fn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{")?;
     let flexible = match (context.always_flexible(), context.first_flexible) {
@@ -68,7 +68,7 @@ fn tags(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "w.end_tags(&tags);")
 }
 
-/// The statement that writes a field in a version that has it.
+/// Returns the statement that writes a field in a version that has it.
 fn write_field(context: &Context, field: &Field) -> String {
     let name = ident(&field.name);
     if !field.is_option() {
@@ -84,7 +84,7 @@ fn write_field(context: &Context, field: &Field) -> String {
         Kind::String => "w.nullable_string(None, flexible)?;".to_owned(),
         _ => "w.null(flexible);".to_owned(),
     };
-    // A nullable struct says that it is there, in the versions where it need not be.
+    // In its nullable versions, a struct is preceded by a presence marker.
     let present = match &field.kind {
         Kind::Struct(_) => format!("{presence}(true);"),
         _ => String::new(),
@@ -106,8 +106,7 @@ fn write_field(context: &Context, field: &Field) -> String {
     )
 }
 
-/// The statement that writes a value that is not null; `place` is the value or, in a match or
-/// loop, a reference to it.
+/// Returns the statement that writes a non-null value. `expr` is the value or, in a match or loop, a reference to it.
 fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
     let reference = if is_reference { "" } else { "&" };
     let copied = if is_reference { "*" } else { "" };
@@ -124,7 +123,7 @@ fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
     }
 }
 
-/// The expression that a field is not its default.
+/// Returns an expression that tests whether a field differs from its default.
 pub fn differs(field: &Field) -> String {
     let name = format!("self.{}", ident(&field.name));
     if field.defaults_to_null() {

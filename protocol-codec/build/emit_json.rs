@@ -1,5 +1,5 @@
-//! Emits `write_json`: a struct in one of its versions as JSON, for people who look into files.
-//! Names and values are those of Kafka's own converters, so that tools for its output read ours.
+//! Generates each struct's `write_json` method, for the tools that dump files. Names and values match Kafka's JSON
+//! converters, so that tools written for Kafka's output can read ours.
 
 use std::fmt::Write as _;
 
@@ -7,14 +7,14 @@ use crate::emit::{Context, Result, ident};
 use crate::emit_encode::differs;
 use crate::model::{Field, Kind, Struct};
 
-/// The method `write_json` of a struct.
+/// Generates the `write_json` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "/// Writes the fields that this version has.")?;
     writeln!(out, "pub fn write_json(&self, w: &mut crate::json::JsonWriter, version: i16) {{")?;
     writeln!(out, "w.begin_object();")?;
     for field in &s.fields {
         let mut write = format!("w.key({:?}); {}", camel(&field.name), write_field(field));
-        // A tagged field that is not on the wire is not shown either.
+        // Omit a tagged field that has its default value, as on the wire.
         if field.tag.is_some() {
             write = format!("if {} {{ {write} }}", differs(field));
         }
@@ -49,7 +49,7 @@ fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
         Kind::Uuid => format!("w.string(&{place}.to_string());"),
         Kind::Bool => format!("w.bool({copied}{place});"),
         Kind::Float64 => format!("w.float({copied}{place});"),
-        // Records are in no structure that is stored.
+        // No stored structure has a records field.
         Kind::Records => "w.null();".to_owned(),
         Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 | Kind::Uint16 | Kind::Uint32 => {
             format!("w.int(i64::from({copied}{place}));")
@@ -57,7 +57,7 @@ fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
     }
 }
 
-/// `topic_id` is `topicId` in JSON.
+/// Converts `topic_id` to `topicId`.
 fn camel(name: &str) -> String {
     let mut camel = String::new();
     for (at, part) in name.split('_').enumerate() {

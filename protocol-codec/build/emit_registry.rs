@@ -1,12 +1,12 @@
-//! Emits what ties the modules together: the enums over all requests and responses, over the keys
-//! and values of each internal topic, and over the records of Kafka's metadata log.
+//! Generates the enums over all requests and responses, over the keys and values of each internal topic, and over the
+//! records of Kafka's metadata log.
 
 use std::fmt::Write as _;
 
 use crate::emit::{Json, Result, module};
 use crate::model::Schema;
 
-/// All APIs: their modules, `AnyRequest` and `AnyResponse`.
+/// Generates the modules of all APIs, `AnyRequest` and `AnyResponse`.
 pub fn messages(apis: &[Schema]) -> Result<String> {
     let mut out = String::new();
     for api in apis {
@@ -28,7 +28,7 @@ pub fn messages(apis: &[Schema]) -> Result<String> {
     Ok(out)
 }
 
-/// How a response gives access to its throttle time.
+/// Returns the body of a response's `throttle_time_ms` accessor.
 fn throttle_time(api: &Schema) -> &'static str {
     let response = api.messages.iter().find(|message| message.name == "Response");
     let has_field = response
@@ -87,7 +87,7 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
     writeln!(out, "}}\n}}\n}}")
 }
 
-/// All structures: their modules, and their names at the top.
+/// Generates the modules of the standalone structures, with re-exports.
 pub fn data(schemas: &[Schema]) -> Result<String> {
     let mut out = String::new();
     for schema in schemas {
@@ -97,7 +97,7 @@ pub fn data(schemas: &[Schema]) -> Result<String> {
     Ok(out)
 }
 
-/// A topic: the modules of its records, and the enums `Key` and `Value`.
+/// Generates an internal topic's record modules and its `Key` and `Value` enums.
 pub fn topic(topic: &str, records: &[Schema]) -> Result<String> {
     let mut out = String::new();
     writeln!(out, "/// The records of `__{topic}`.\npub mod {topic} {{")?;
@@ -148,7 +148,7 @@ fn keys(out: &mut String, records: &[Schema]) -> Result<()> {
     writeln!(out, "}}")
 }
 
-/// `write_json` of an enum over all records.
+/// Generates `write_json` for an enum of records.
 fn write_json(out: &mut String, records: &[Schema], version: &str) -> Result<()> {
     let parameter = if version == "version" { ", version: i16" } else { "" };
     writeln!(out, "/// Writes the fields as JSON, with Kafka's names.")?;
@@ -196,7 +196,7 @@ fn values(out: &mut String, records: &[Schema]) -> Result<()> {
     writeln!(out, "}}")
 }
 
-/// The metadata log: the modules of its records, and the enum `MetadataRecord`.
+/// Generates the metadata log's record modules and the `MetadataRecord` enum.
 pub fn metadata(records: &[Schema]) -> Result<String> {
     let mut out = String::new();
     for record in records {

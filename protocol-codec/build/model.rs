@@ -1,13 +1,13 @@
-//! What a schema file says, after parsing.
+//! The parsed form of a schema file.
 
-/// A range of versions. Open ends are closed by the range of the message.
+/// An inclusive range of versions. An open range ends at the message's highest version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Versions {
     pub min: i16,
     pub max: i16,
 }
 
-/// One file: an API, a kind of record in an internal topic, or a structure.
+/// A schema file: an API, a record type of an internal topic, or a standalone structure.
 pub struct Schema {
     /// The name of the file, and of the module.
     pub module: String,
@@ -17,12 +17,13 @@ pub struct Schema {
     pub number: i16,
     /// The comment at the top of the file.
     pub about: String,
-    /// One message per section; a request and its response, for an API.
+    /// One message per section. An API has a request and a response.
     pub messages: Vec<Struct>,
     /// The structs inside the messages.
     pub structs: Vec<Struct>,
 }
 
+/// A message or a nested struct.
 #[derive(PartialEq)]
 pub struct Struct {
     pub name: String,
@@ -33,6 +34,7 @@ pub struct Struct {
     pub fields: Vec<Field>,
 }
 
+/// A field of a struct.
 #[derive(PartialEq)]
 pub struct Field {
     pub name: String,
@@ -40,14 +42,15 @@ pub struct Field {
     pub versions: Versions,
     /// The versions in which it may be null.
     pub nullable: Option<Versions>,
-    /// Its number, if it is a tagged field.
+    /// The tag number, if it is a tagged field.
     pub tag: Option<u32>,
     /// Whether a value is silently dropped in versions without the field.
     pub ignorable: bool,
-    /// As written, if it is not zero, empty or false.
+    /// The default as written in the schema. `None` means zero, empty or false.
     pub default: Option<String>,
 }
 
+/// The type of a field.
 #[derive(PartialEq, Clone)]
 pub enum Kind {
     Bool,
@@ -67,12 +70,12 @@ pub enum Kind {
 }
 
 impl Field {
-    /// Whether its type is an `Option`.
+    /// Returns whether the Rust type is an `Option`.
     pub fn is_option(&self) -> bool {
         self.nullable.is_some() || self.kind == Kind::Records
     }
 
-    /// Whether it starts as null.
+    /// Returns whether the default is null.
     pub fn defaults_to_null(&self) -> bool {
         self.kind == Kind::Records || self.default.as_deref() == Some("null")
     }

@@ -1,21 +1,14 @@
-//! Reads a schema file.
+//! Parses a schema file.
 //!
-//! ```text
-//! # What it is for.
-//! api 1 Fetch                        or: record 1 OffsetCommit, metadata 2 Topic, data EndTxnMarker
-//! versions 4-18
-//! flexible 12+                       or: never
+//! ```text\n# A one-line description.\napi 1 Fetch                        or: record 1 OffsetCommit, metadata 2 Topic,
+//! data EndTxnMarker\nversions 4-18\nflexible 12+                       or: never\n\nrequest
+//! then response; key and value for a record; otherwise fields\n  topics        []FetchTopic       a field: its name,
+//! its type, and optionally\n    topic       string     4-12      the versions that have it,\n    topic_id    uuid
+//! 13+       tag N, nullable, nullable 5+, ignorable, = default\n  struct Shared                    a struct that
+//! several fields use\n    ...\n```
 //!
-//! request                            then response; for a record key and value; otherwise fields
-//!   topics        []FetchTopic       a field: name, type, and where they are not "all" or "none":
-//!     topic       string     4-12      the versions that have it,
-//!     topic_id    uuid       13+       tag N, nullable, nullable 5+, ignorable, = default
-//!   struct Shared                    a struct that several fields use
-//!     ...
-//! ```
-//!
-//! The fields of a struct stand indented below the field of its type. Versions are those of the
-//! message; a field without versions has those of what it stands in.
+//! The fields of a nested struct are indented below the field that has its type. Version numbers refer to the message.
+//! A field without versions inherits them from its parent.
 
 use super::model::{Field, Kind, Schema, Struct, Versions};
 
@@ -25,14 +18,17 @@ struct Line<'a> {
     words: Vec<&'a str>,
 }
 
-/// The versions that a message or a struct in it can have.
+/// The versions of a message or a nested struct.
 #[derive(Clone, Copy)]
 struct Shape {
     versions: Versions,
     first_flexible: Option<i16>,
 }
 
-/// The schema in `text`.
+/// Parses the schema in `text`.
+///
+/// # Errors
+/// Returns a description of the first syntax error.
 pub fn schema(module: &str, text: &str) -> Result<Schema, String> {
     let about = text.lines().next().and_then(|line| line.strip_prefix("# "));
     let about = about.ok_or("the first line is not a comment")?.to_owned();
@@ -72,7 +68,7 @@ pub fn schema(module: &str, text: &str) -> Result<Schema, String> {
         if words(&mut lines)?.as_slice() != [*title] {
             return Err(format!("section {title} is missing"));
         }
-        // The keys of records have one version, which is not flexible, whatever their values have.
+        // A record key always has a single, non-flexible version.
         let shape = match *title {
             "key" => Shape { versions: Versions { min: 0, max: 0 }, first_flexible: None },
             _ => Shape { versions, first_flexible },
@@ -101,7 +97,7 @@ fn lines(text: &str) -> Result<Vec<Line<'_>>, String> {
     Ok(lines)
 }
 
-/// The words of the next line, which is not indented.
+/// Consumes the next line, which must not be indented, and returns its words.
 fn words<'a>(lines: &mut &[Line<'a>]) -> Result<Vec<&'a str>, String> {
     match lines.split_first() {
         Some((line, rest)) if line.depth == 0 => {
@@ -113,7 +109,7 @@ fn words<'a>(lines: &mut &[Line<'a>]) -> Result<Vec<&'a str>, String> {
     }
 }
 
-/// The fields of a message, and the structs that several of its fields use.
+/// Parses a message's fields and its shared structs.
 fn section(
     schema: &mut Schema,
     name: &str,
@@ -138,7 +134,7 @@ fn section(
     Ok(())
 }
 
-/// The fields at `depth`, and the structs below them.
+/// Parses the fields at `depth` and their nested structs.
 fn fields(
     schema: &mut Schema,
     shape: Shape,
@@ -176,7 +172,7 @@ fn new_struct(name: &str, shape: Shape, fields: Vec<Field>) -> Struct {
     Struct { name: name.to_owned(), versions, first_flexible, fields }
 }
 
-/// A request and its response may have the same struct, if it is spelled out the same.
+/// Adds a struct. A request and its response may both define it, if the definitions are identical.
 fn add_struct(schema: &mut Schema, new: Struct) -> Result<(), String> {
     match schema.structs.iter().find(|known| known.name == new.name) {
         Some(known) if *known == new => Ok(()),
@@ -254,7 +250,7 @@ fn parse_kind(text: &str) -> Result<Kind, String> {
     })
 }
 
-/// `4`, `4-18` or `4+`, where the open end is that of `within`.
+/// Parses `4`, `4-18` or `4+`. An open range ends where `within` does.
 fn parse_versions(text: &str, within: Versions) -> Result<Versions, String> {
     let range = if let Some(min) = text.strip_suffix('+') {
         Versions { min: parse_number(min)?, max: within.max }
@@ -263,7 +259,7 @@ fn parse_versions(text: &str, within: Versions) -> Result<Versions, String> {
     } else {
         Versions { min: parse_number(text)?, max: parse_number(text)? }
     };
-    // Flexible versions may have begun before the first version that is still there.
+    // The flexible versions may start before the oldest supported version.
     let range = Versions { min: range.min.max(within.min), max: range.max };
     if range.min > range.max || range.max > within.max {
         return Err(format!("versions {text} are not within {}-{}", within.min, within.max));

@@ -1,4 +1,4 @@
-//! Every API of Kafka 4.4, and those that nodes of this project use among themselves: one table.
+//! The table of API keys and versions: those of Kafka 4.4, and those that Barnabas nodes use internally.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 /// The first flexible version of an API that has none.
 const NEVER: i16 = i16::MAX;
 
-/// What the table says of one API.
+/// The table entry of one API.
 struct Row {
     key: ApiKey,
     name: &'static str,
@@ -21,7 +21,7 @@ macro_rules! apis {
         own:
         $($own_key:literal $own:ident;)*
     ) => {
-        /// An API, by its number.
+        /// An API key.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         #[allow(missing_docs, reason = "each API is described in its schema file")]
@@ -31,10 +31,10 @@ macro_rules! apis {
         }
 
         impl ApiKey {
-            /// Every key of Kafka's, by number, the removed ones too.
+            /// All of Kafka's API keys in numeric order, including removed ones.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// The keys that only nodes of this project use, among themselves.
+            /// The API keys that only Barnabas nodes use with each other.
             pub const OWN: &[Self] = &[$(Self::$own,)*];
         }
 
@@ -162,54 +162,54 @@ apis! {
 }
 
 impl ApiKey {
-    /// The API with this number, if there is one with any version.
+    /// Returns the API with this number, or `None` if it is unknown or removed.
     #[must_use]
     pub fn from_code(code: i16) -> Option<Self> {
         let row = find(code)?;
         (!row.versions.is_empty()).then_some(row.key)
     }
 
-    /// The number of the API.
+    /// Returns the numeric API key.
     #[must_use]
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// Kafka's name, such as `OffsetForLeaderEpoch`.
+    /// Returns Kafka's name, such as `OffsetForLeaderEpoch`.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.row().map_or("", |row| row.name)
     }
 
-    /// The versions that Kafka 4.4 serves: an empty range for the removed APIs. Versions that are
-    /// not stable in 4.4 are left out, even if [`messages`](crate::messages) has them.
+    /// Returns the versions that Kafka 4.4 serves, or an empty range for a removed API. Unstable versions are excluded,
+    /// even if [`messages`](crate::messages) defines them.
     #[must_use]
     pub fn versions(self) -> RangeInclusive<i16> {
         self.row().map_or(RangeInclusive::new(0, -1), |row| row.versions.clone())
     }
 
-    /// The lowest version that ApiVersions names. It is 0 for Produce, though versions 0 to 2 are
-    /// gone: librdkafka switches features off otherwise (KAFKA-18659).
+    /// Returns the lowest version that ApiVersions advertises. It is 0 for Produce although versions 0 to 2 were
+    /// removed, because librdkafka would otherwise disable features (KAFKA-18659).
     #[must_use]
     pub fn advertised_min_version(self) -> i16 {
         if self == Self::Produce { 0 } else { *self.versions().start() }
     }
 
-    /// Whether a version has tagged fields and compact lengths. Versions outside the range are
-    /// answered too: the header of an unknown version of ApiVersions must be read.
+    /// Returns whether a version has tagged fields and compact lengths. This also works for unsupported versions,
+    /// because the header of an ApiVersions request must be read in any version.
     #[must_use]
     pub fn is_flexible(self, version: i16) -> bool {
         self.row().is_some_and(|row| version >= row.first_flexible)
     }
 
-    /// The version of the request header before a request of `version`: 1 or 2.
+    /// Returns the request header version, 1 or 2, for a request of `version`.
     #[must_use]
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// The version of the response header before a response of `version`: 0 or 1. That of
-    /// ApiVersions is always 0, so that a client can read it before it knows anything (KIP-511).
+    /// Returns the response header version, 0 or 1, for a response of `version`. It is always 0 for ApiVersions, so
+    /// that a client can read it before versions are negotiated (KIP-511).
     #[must_use]
     pub fn response_header_version(self, version: i16) -> i16 {
         if self != Self::ApiVersions && self.is_flexible(version) { 1 } else { 0 }
@@ -220,7 +220,7 @@ impl ApiKey {
     }
 }
 
-/// Kafka's keys are their own places in the table; the few others follow.
+/// Looks up an API. Kafka's keys are indexes into the table, and the internal keys follow them.
 fn find(code: i16) -> Option<&'static Row> {
     let index = usize::try_from(code).ok()?;
     match ApiKey::OWN.first() {

@@ -1,31 +1,30 @@
-//! Numbers in the fields of messages that both sides of a connection have to mean the same by, and for which Kafka's
-//! schemas have no names. Errors and APIs have tables of their own ([`crate::error_code`], [`crate::api_key`]).
+//! Protocol constants that Kafka's schemas do not name. See also [`crate::error_code`] and [`crate::api_key`].
 
-/// Who fetches records or asks for offsets, where a follower says its id.
+/// Special values of `replica_id` in Fetch and ListOffsets. A follower sends its broker ID instead.
 pub mod replica {
-    /// A client.
+    /// An ordinary client.
     pub const CONSUMER: i32 = -1;
-    /// A client that wants to know what this very replica has, as `kafka-replica-verification` does.
+    /// A client that reads from a specific replica, as `kafka-replica-verification` does.
     pub const DEBUGGING_CONSUMER: i32 = -2;
 }
 
-/// Places of a partition, where ListOffsets is asked for a time.
+/// Special values of `timestamp` in ListOffsets.
 pub mod place {
-    /// Behind the last record.
+    /// The offset after the last record.
     pub const LATEST: i64 = -1;
-    /// The first record.
+    /// The offset of the first record.
     pub const EARLIEST: i64 = -2;
 }
 
-/// Who answers at an address (KIP-919).
+/// Endpoint types (KIP-919).
 pub mod endpoint {
-    /// A broker, by a listener for clients and other brokers.
+    /// A broker listener, for clients and other brokers.
     pub const BROKER: i8 = 1;
-    /// A controller, by the quorum's listener.
+    /// A controller listener.
     pub const CONTROLLER: i8 = 2;
 }
 
-/// What has a coordinator.
+/// Values of `key_type` in FindCoordinator.
 pub mod coordinated {
     /// A group of any kind.
     pub const GROUP: i8 = 0;

@@ -1,9 +1,9 @@
-//! Kafka's error codes: one table.
+//! The table of Kafka's error codes.
 
 /// Declares [`ErrorCode`] and everything that is derived from its table.
 macro_rules! error_codes {
     ($($code:literal $name:ident $text:literal $retriable:literal;)*) => {
-        /// The error codes of Kafka 4.4, by number. Messages carry them as `i16`.
+        /// The error codes of Kafka 4.4. Messages carry them as `i16`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(i16)]
         #[allow(missing_docs, reason = "the names are Kafka's and are self-explanatory")]
@@ -12,10 +12,10 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, by number.
+            /// All error codes, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// The code with this number, if Kafka 4.4 has one.
+            /// Returns the error code with this number, if Kafka 4.4 defines it.
             #[must_use]
             pub fn from_code(code: i16) -> Option<Self> {
                 match code {
@@ -24,7 +24,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's name, such as `UNKNOWN_TOPIC_OR_PARTITION`.
+            /// Returns Kafka's name, such as `UNKNOWN_TOPIC_OR_PARTITION`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -32,7 +32,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Whether Kafka's clients try again after it.
+            /// Returns whether Kafka's clients treat this error as retriable.
             #[must_use]
             pub fn is_retriable(self) -> bool {
                 match self {
@@ -185,13 +185,13 @@ error_codes! {
 }
 
 impl ErrorCode {
-    /// The number that messages carry.
+    /// Returns the numeric code.
     #[must_use]
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// Whether it is [`ErrorCode::None`].
+    /// Returns whether this is [`ErrorCode::None`].
     #[must_use]
     pub fn is_none(self) -> bool {
         self == Self::None

@@ -1,4 +1,4 @@
-//! Frames: a length of 4 bytes, then that many bytes with a header and a message.
+//! Framing: a 4-byte length, followed by a header and a message.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
@@ -8,17 +8,17 @@ use crate::header::{RequestHeader, ResponseHeader};
 use crate::messages::{Message, Request};
 use crate::wire::{EncodeError, Encoded, Writer};
 
-/// Room that a buffer gets for a frame that has only begun. A frame gets more as its bytes arrive,
-/// so that an announced length alone costs nothing.
+/// Maximum buffer space that is reserved ahead for an incomplete frame. The buffer grows as bytes arrive, so a large
+/// announced length alone allocates little.
 const MAX_RESERVED: usize = 256 * 1024;
 
-/// Cuts a stream of bytes into frames, without their lengths. A frame is a slice of the buffer.
+/// Splits a byte stream into frames. Each frame is a slice of the buffer, without its length prefix.
 #[derive(Debug, Clone)]
 pub struct FrameDecoder {
     max_bytes: usize,
 }
 
-/// Why a stream cannot be cut into frames any further.
+/// An error after which the stream cannot be split into further frames.
 #[derive(Debug, Error)]
 pub enum FrameError {
     /// The announced length is negative.
@@ -32,13 +32,13 @@ pub enum FrameError {
         /// The limit in bytes.
         max_bytes: usize,
     },
-    /// The stream itself failed.
+    /// An I/O error on the stream.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
 
 impl FrameDecoder {
-    /// Accepts frames of up to `max_bytes`, their length not counted.
+    /// Creates a decoder that accepts frames of up to `max_bytes`, excluding the length prefix.
     #[must_use]
     pub fn new(max_bytes: usize) -> Self {
         Self { max_bytes }
@@ -67,10 +67,10 @@ impl Decoder for FrameDecoder {
     }
 }
 
-/// Encodes a request with its length and header into `buf`, which is empty.
+/// Encodes a request with its length and header into `buf`, which must be empty.
 ///
 /// # Errors
-/// [`EncodeError`] if the version cannot carry the request.
+/// [`EncodeError`] if the request cannot be represented in this version.
 pub fn encode_request<R: Request>(
     buf: BytesMut,
     version: i16,
@@ -92,11 +92,10 @@ pub fn encode_request<R: Request>(
     Ok(w.finish())
 }
 
-/// Encodes the response to a request of type `R` with its length and header into `buf`, which is
-/// empty.
+/// Encodes the response to a request of type `R` with its length and header into `buf`, which must be empty.
 ///
 /// # Errors
-/// [`EncodeError`] if the version cannot carry the response.
+/// [`EncodeError`] if the response cannot be represented in this version.
 pub fn encode_response<R: Request>(
     buf: BytesMut,
     version: i16,

@@ -1,9 +1,9 @@
-//! The headers in front of every request and response. Their versions follow from the API and its
-//! version, see [`ApiKey::request_header_version`] and [`ApiKey::response_header_version`].
+//! Request and response headers. Their versions depend on the API and its version; see
+//! [`ApiKey::request_header_version`] and [`ApiKey::response_header_version`].
 //!
-//! Request: key (2 bytes), version (2), correlation id (4), client id (a nullable string that is
-//! never compact), from header version 2 on tagged fields. Response: correlation id (4), from
-//! header version 1 on tagged fields.
+//! A request header has the API key (2 bytes), API version (2), correlation ID (4), client ID (a nullable string that
+//! is never compact) and, from header version 2, tagged fields. A response header has the correlation ID (4) and, from
+//! header version 1, tagged fields.
 
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::{ApiKey, StrBytes};
@@ -11,13 +11,13 @@ use crate::{ApiKey, StrBytes};
 /// The header of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The number of an API that has versions; whether `api_version` is among them is not checked.
+    /// A known API. Decoding does not check that it supports `api_version`.
     pub api_key: ApiKey,
     /// The version of the request, and of the response.
     pub api_version: i16,
-    /// The response carries it too.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// The name that the client gave itself: for logs and quotas.
+    /// The client's `client.id`, for logs and quotas.
     pub client_id: Option<StrBytes>,
 }
 
@@ -25,8 +25,8 @@ impl RequestHeader {
     /// Reads the header of a request.
     ///
     /// # Errors
-    /// [`DecodeError::UnknownApi`] if the key is unknown: what follows cannot be read then. Other
-    /// [`DecodeError`]s if the header is cut off or malformed.
+    /// [`DecodeError::UnknownApi`] if the API key is unknown, or another [`DecodeError`] if the header is truncated or
+    /// malformed.
     pub fn decode(r: &mut Reader) -> Result<Self, DecodeError> {
         let code = r.i16()?;
         let api_key = ApiKey::from_code(code).ok_or(DecodeError::UnknownApi(code))?;
@@ -42,7 +42,7 @@ impl RequestHeader {
     /// Writes the header of a request.
     ///
     /// # Errors
-    /// [`EncodeError::TooLong`] if the client id is.
+    /// [`EncodeError::TooLong`] if the client ID is too long.
     pub fn encode(&self, w: &mut Writer) -> Result<(), EncodeError> {
         w.i16(self.api_key.code());
         w.i16(self.api_version);
@@ -66,7 +66,7 @@ impl ResponseHeader {
     /// Reads the header of a response to a request of this API and version.
     ///
     /// # Errors
-    /// [`DecodeError`] if the header is cut off or malformed.
+    /// [`DecodeError`] if the header is truncated or malformed.
     pub fn decode(r: &mut Reader, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
         let correlation_id = r.i32()?;
         if key.response_header_version(version) >= 1 {

@@ -1,9 +1,9 @@
-//! Writing JSON: for those who look into files. Nothing here reads it.
+//! A minimal JSON writer for the tools that dump files.
 
 use std::fmt::Write as _;
 
-/// Builds one JSON text. Commas come by themselves; that every `begin` has its `end`, and every
-/// value in an object its key, is the caller's business.
+/// Builds a JSON document and inserts commas automatically. The caller must balance `begin_*` and `end_*`, and write a
+/// key before each value in an object.
 #[derive(Clone, Debug, Default)]
 pub struct JsonWriter {
     text: String,
@@ -11,39 +11,39 @@ pub struct JsonWriter {
 }
 
 impl JsonWriter {
-    /// An empty text.
+    /// Creates an empty writer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The text.
+    /// Returns the JSON text.
     #[must_use]
     pub fn finish(self) -> String {
         self.text
     }
 
-    /// `{`
+    /// Writes `{`.
     pub fn begin_object(&mut self) {
         self.begin('{');
     }
 
-    /// `}`
+    /// Writes `}`.
     pub fn end_object(&mut self) {
         self.end('}');
     }
 
-    /// `[`
+    /// Writes `[`.
     pub fn begin_array(&mut self) {
         self.begin('[');
     }
 
-    /// `]`
+    /// Writes `]`.
     pub fn end_array(&mut self) {
         self.end(']');
     }
 
-    /// The key of the value that comes next.
+    /// Writes the key of the next value.
     pub fn key(&mut self, key: &str) {
         self.comma();
         self.quoted(key);
@@ -51,13 +51,13 @@ impl JsonWriter {
         self.needs_comma = false;
     }
 
-    /// A string.
+    /// Writes an escaped string.
     pub fn string(&mut self, value: &str) {
         self.comma();
         self.quoted(value);
     }
 
-    /// Bytes as a string of standard base64, as Kafka's converters write them.
+    /// Writes bytes as a standard base64 string, as Kafka's JSON converters do.
     pub fn base64(&mut self, bytes: &[u8]) {
         const ALPHABET: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -75,27 +75,27 @@ impl JsonWriter {
         self.text.push('"');
     }
 
-    /// A whole number.
+    /// Writes an integer.
     pub fn int(&mut self, value: i64) {
         self.raw(format_args!("{value}"));
     }
 
-    /// A number; those that JSON has no word for are null.
+    /// Writes a number, or `null` for NaN and infinities.
     pub fn float(&mut self, value: f64) {
         if value.is_finite() { self.raw(format_args!("{value:?}")) } else { self.null() }
     }
 
-    /// `true` or `false`
+    /// Writes `true` or `false`.
     pub fn bool(&mut self, value: bool) {
         self.raw(format_args!("{value}"));
     }
 
-    /// A value that is JSON already.
+    /// Writes a value that is already encoded as JSON.
     pub fn json(&mut self, value: &str) {
         self.raw(format_args!("{value}"));
     }
 
-    /// `null`
+    /// Writes `null`.
     pub fn null(&mut self) {
         self.raw(format_args!("null"));
     }

@@ -1,21 +1,20 @@
-//! Kafka's binary protocol: bytes to types and back. No I/O, no clock, no policy.
+//! Encoding and decoding of Kafka's binary protocol. This crate does no I/O, reads no clock and applies no policy.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
 //! | [`wire`] | primitive types, lengths, arrays and tagged fields; the memory budget of a request |
-//! | [`api_key`], [`error_code`] | one table each |
-//! | [`codes`] | other numbers that stand for something |
-//! | [`frame`], [`header`] | what surrounds a message |
+//! | [`api_key`], [`error_code`] | the tables of API keys and error codes |
+//! | [`codes`] | other protocol constants |
+//! | [`frame`], [`header`] | framing, and request and response headers |
 //! | [`messages`] | every request and response, generated from `schema/api/*.txt` |
 //! | [`coordinator_records`] | the records of the internal topics, generated from `schema/` |
 //! | [`metadata_records`] | the records of Kafka's metadata log, generated from `schema/cluster_metadata/` |
 //! | [`data`] | structures inside byte fields and control records, generated from `schema/data/` |
-//! | [`json`] | writing what is in files as JSON |
+//! | [`json`] | JSON output for file dumps |
 //! | [`records`] | record batches |
 //!
-//! Invariants: no input makes anything here panic, no length or count is trusted before it is
-//! compared with the bytes that are there, and no request allocates more than
-//! [`wire::allocation_limit`].
+//! Invariants: no input causes a panic, every length and count is checked against the remaining bytes before use, and
+//! no request allocates more than [`wire::allocation_limit`].
 
 #![deny(missing_docs)]
 #![cfg_attr(

@@ -1,23 +1,23 @@
 //! Record batches: the unit that producers send, logs store and consumers fetch.
 //!
-//! Only message format v2 (magic 2, KIP-98) is read and written; the older formats ended with Kafka 4.0.
+//! Only message format v2 (magic 2, KIP-98) is supported. Kafka 4.0 removed the older formats.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`header`] | the 61 bytes in front of every batch, and its CRC-32C |
-//! | [`batch`] | a batch in a buffer, without copying; cutting a buffer into batches |
-//! | [`lookup`] | reading any batch: its records, and the search by timestamp |
-//! | [`record`] | the records inside a batch that is not compressed |
+//! | [`header`] | the 61-byte batch header and its CRC-32C |
+//! | [`batch`] | zero-copy batches, and splitting a buffer into batches |
+//! | [`lookup`] | reading the records of any batch, and searching by timestamp |
+//! | [`record`] | uncompressed records |
 //! | [`builder`] | building a batch |
-//! | [`compression`] | compressing, and decompressing in bounded memory |
-//! | [`control`] | control batches: transaction markers |
-//! | [`stream`] | walking over records of any size in bounded memory |
-//! | [`validate`] | what is checked of a produced batch |
+//! | [`compression`] | compression, and decompression in bounded memory |
+//! | [`control`] | control batches, including transaction markers |
+//! | [`stream`] | iterating over records of any size in bounded memory |
+//! | [`validate`] | validation of produced batches |
 //! | [`validated`] | a batch that may be appended |
 //! | [`varint`] | the variable-length integers of records |
 //!
-//! Nothing here does I/O, reads a clock or keeps more of its input than the slice that it was given.
-//! Every length and count is checked against the bytes that remain before it is used.
+//! This module does no I/O, reads no clock and retains only the slice of input that it was given. Every length and
+//! count is checked against the remaining bytes before use.
 
 pub mod batch;
 pub mod builder;

@@ -1,4 +1,4 @@
-//! Ids and error codes in other crates' own messages: an id as its text, a code as its number.
+//! Serde support for other crates' messages. A UUID is serialized as text and an error code as a number.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -24,7 +24,7 @@ impl Serialize for ErrorCode {
 }
 
 impl<'de> Deserialize<'de> for ErrorCode {
-    /// A code of a newer release is an unknown error here.
+    /// An unknown code from a newer release becomes `UnknownServerError`.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let code = i16::deserialize(deserializer)?;
         Ok(Self::from_code(code).unwrap_or(Self::UnknownServerError))

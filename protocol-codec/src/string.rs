@@ -1,15 +1,14 @@
 //! Strings that are slices of a frame.
 
-/// Text in shared bytes: validated once, cloned by counting a reference, used as a `&str`. It
-/// hashes, compares and borrows like a `str`, so maps keyed by it can be asked with a `&str`.
+/// A reference-counted UTF-8 string. It hashes, compares and borrows like a `str`, so a map keyed by it can be queried
+/// with a `&str`.
 ///
-/// A string from a request keeps the whole frame alive. What outlives its request (a group id, a
-/// topic name in the metadata) is copied into a string of its own.
+/// A string from a request keeps the whole frame alive. Copy any string that outlives its request, such as a group ID
+/// or a topic name in the metadata.
 pub type StrBytes = bytestring::ByteString;
 
-/// Text of bytes that may not be UTF-8, as Java's decoder makes it: U+FFFD stands for each piece that
-/// cannot be read. [`String::from_utf8_lossy`] differs in one case: it sees three pieces in an encoded
-/// surrogate, Java sees one.
+/// Decodes possibly invalid UTF-8 as Java does, with U+FFFD for each invalid sequence. It differs from
+/// [`String::from_utf8_lossy`] only for an encoded surrogate, which gets one replacement character instead of three.
 pub(crate) fn decode_as_java(mut bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     while let Some(chunk) = bytes.utf8_chunks().next() {
@@ -31,7 +30,7 @@ pub(crate) fn decode_as_java(mut bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// What `new String(bytes, UTF_8)` gives in OpenJDK 17.
+    /// The expected strings come from `new String(bytes, UTF_8)` in OpenJDK 17.
     #[test]
     fn unreadable_bytes_are_replaced_as_in_java() {
         for (bytes, text) in [

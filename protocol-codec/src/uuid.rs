@@ -12,30 +12,30 @@ const TEXT_LENGTH: usize = 22;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid([u8; 16]);
 
-/// A text that is not a [`Uuid`].
+/// The error for a string that is not a valid [`Uuid`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("expected a UUID of 22 URL-safe base64 characters")]
 pub struct ParseUuidError;
 
 impl Uuid {
-    /// All zero: no UUID.
+    /// The all-zero UUID, which means "no ID".
     pub const ZERO: Self = Self([0; 16]);
-    /// 1: the id of the topic `__cluster_metadata`.
+    /// The topic ID of `__cluster_metadata`.
     pub const ONE: Self = Self(1u128.to_be_bytes());
 
-    /// From its bytes on the wire.
+    /// Creates a UUID from its wire bytes.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// Its bytes on the wire.
+    /// Returns the wire bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
 
-    /// Whether it stands for no UUID.
+    /// Returns whether this is [`Uuid::ZERO`].
     #[must_use]
     pub fn is_zero(&self) -> bool {
         *self == Self::ZERO
@@ -44,7 +44,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits are 21 characters of six bits and one of two, which stands for six by zeros.
+        // 128 bits make 21 characters of six bits, and a last one of two bits padded with zeros.
         let value = u128::from_be_bytes(self.0);
         for at in 0..TEXT_LENGTH {
             let bits = if at < 21 { value >> (122 - 6 * at) } else { value << 4 };

@@ -1,6 +1,5 @@
-//! The primitive types of the wire: how single values, lengths, arrays and tagged fields are
-//! read and written. Everything above (messages, headers, records of internal topics) is built
-//! from these.
+//! The primitive types of the wire protocol: values, lengths, arrays and tagged fields. Messages, headers and the
+//! records of internal topics are built from these.
 
 mod error;
 mod reader;

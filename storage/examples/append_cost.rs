@@ -1,4 +1,4 @@
-//! What one append costs on the real file system, apart from network and validation:
+//! Measures appends on the real file system, without networking and validation:
 //! `cargo run --release -p storage --example append_cost [DIR]`.
 #![allow(clippy::print_stdout, clippy::expect_used)]
 
@@ -28,7 +28,7 @@ fn main() {
     RealFs.remove_dir_all(&dir).expect("failed to remove the directory");
 }
 
-/// A batch of records of 100 bytes, of an idempotent producer.
+/// Builds an idempotent batch of 100-byte records.
 fn batch(records: usize, sequence: i32) -> ValidatedBatch {
     let mut builder = BatchBuilder::new().producer(1, 0, sequence);
     for _ in 0..records {
@@ -63,7 +63,7 @@ fn append(dir: &std::path::Path, records: usize, count: usize) {
     );
 }
 
-/// The same writes without a log, in ns each: the rest is ours.
+/// Returns the nanoseconds per write without a log. The difference is the log's overhead.
 fn bare_writes(dir: &std::path::Path, batch: &ValidatedBatch, count: usize) -> f64 {
     let path = dir.join("bare");
     let file = RealFs.open(&path, OpenMode::Create).expect("failed to create the file");
@@ -78,7 +78,7 @@ fn bare_writes(dir: &std::path::Path, batch: &ValidatedBatch, count: usize) -> f
     nanos
 }
 
-/// A reader who follows the writer batch by batch, and one who reads far behind it.
+/// Measures reads at the log end after each append, and then reads at scattered offsets.
 fn read_at_the_end(dir: &std::path::Path) {
     const COUNT: i64 = 200_000;
     let log = log(dir, "read", LogConfig::default());
@@ -100,7 +100,7 @@ fn read_at_the_end(dir: &std::path::Path) {
     println!("read anywhere: {} ns", start.elapsed().as_nanos() / COUNT as u128);
 }
 
-/// Appends in flight at the same time, each waiting for its sync.
+/// Measures concurrent appends that each wait for their fsync.
 fn durable(dir: &std::path::Path) {
     const ROUNDS: usize = 200;
     const IN_FLIGHT: usize = 50;

@@ -1,5 +1,5 @@
-//! What many written logs cost to open and to close, apart from everything else in a broker: each
-//! word is one step, timed with the CPU that it took.
+//! Measures opening and closing many logs, without the rest of the broker. Each argument after `COUNT` is a step, whose
+//! elapsed and CPU time are printed:
 //! `cargo run --release -p storage --example many_logs DIR COUNT [open|write|durable|close|kill]...`
 #![allow(clippy::print_stdout, clippy::expect_used)]
 
@@ -55,7 +55,7 @@ fn open(dir: &std::path::Path) -> Arc<LogManager> {
     Arc::new(manager)
 }
 
-/// One record to each log, in a new leader epoch.
+/// Appends one record to each log, in a new leader epoch.
 fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
     let mut builder = BatchBuilder::new();
     builder.append(now(), None, Some(&[b'x'; 100]), &[]).expect("append record");
@@ -87,7 +87,7 @@ fn now() -> i64 {
     i64::try_from(now.as_millis()).expect("before the year 292278994")
 }
 
-/// The time that this process has had, in user and system mode.
+/// Returns the CPU time of this process, in user and system mode.
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
     let fields = stat.rsplit(')').next().expect("the name is in parentheses");

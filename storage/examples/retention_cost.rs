@@ -1,5 +1,5 @@
-//! What it costs to delete segments, with and without producers that are known from them, and what
-//! appends notice of it: `cargo run --release -p storage --example retention_cost [DIR]`.
+//! Measures segment deletion with and without producer state, and its effect on append latency: `cargo run --release -p
+//! storage --example retention_cost [DIR]`.
 #![allow(clippy::print_stdout, clippy::expect_used)]
 
 #[path = "support/log.rs"]
@@ -16,11 +16,11 @@ use storage::fs::{Fs, RealFs};
 use storage::{Log, LogConfig, RequiredAcks};
 use support::log;
 
-/// Segments that are deleted one after another.
+/// Number of segments that are deleted one at a time.
 const SEGMENTS: usize = 200;
-/// Times that all segments of a log go beside appends.
+/// Number of times that all segments are deleted during concurrent appends.
 const ROUNDS: usize = 50;
-/// Records are from the beginning of time, or from its end.
+/// The record timestamp, and a current time that is far later.
 const OLD_MS: i64 = 0;
 const NOW_MS: i64 = 1 << 40;
 
@@ -55,7 +55,7 @@ fn append(log: &Arc<Log>, producer: Option<i64>, sequence: usize, timestamp: i64
     log.append_as_leader(&batch, 0, RequiredAcks::Leader, NOW_MS).expect("append failed");
 }
 
-/// The time for one segment, where there is always another behind it.
+/// Returns the average time to delete one segment that is not the last.
 fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
     let log = log(dir, name, config());
     append(&log, producer, 0, OLD_MS);
@@ -72,8 +72,8 @@ fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
     spent / SEGMENTS as u32
 }
 
-/// The slowest of appends that go on while a thread deletes all segments again and again. Records
-/// are old at once, so that the active one goes too.
+/// Returns the slowest append while another thread repeatedly deletes all segments. Records expire immediately, so the
+/// active segment is deleted too.
 fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
     let log = log(dir, name, config());
     let over = AtomicBool::new(false);
@@ -85,7 +85,7 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
                 append(&log, Some(1), sequence, OLD_MS);
                 slowest = slowest.max(start.elapsed());
                 sequence += 1;
-                // A gap, so that nothing comes between a judgement and what is done about it.
+                // Leave a gap, so that retention can act before the next append invalidates its decision.
                 thread::sleep(Duration::from_micros(500));
             }
             slowest

@@ -1,34 +1,32 @@
-//! Compaction: of the records of a key only the last one stays (`cleanup.policy=compact`).
+//! Log compaction (`cleanup.policy=compact`), which keeps only the latest record of each key.
 //!
-//! Kafka's rules, as of 4.4.0, and Kafka's bytes. A few threads look for the dirtiest log, map the
-//! keys of its dirty part to their last offsets (see `offset_map.rs`), and write all segments up
-//! to the end of that part anew without the records that a later one has overtaken. The new
-//! segment takes the place of the old ones in steps that a crash may cut anywhere (see
-//! `log/replace.rs`). A segment of which everything stays is not written: what a cleaning costs
-//! goes by what changes.
+//! The rules and file format are those of Kafka 4.4.0. Cleaner threads select the dirtiest log, map each key in its
+//! dirty range to its latest offset (see `offset_map.rs`), and rewrite all segments up to the end of that range without
+//! the superseded records. The new segment replaces the old ones in crash-safe steps (see `log/replace.rs`). A segment
+//! that loses no record is not rewritten, so the cost depends on how much changes.
 //!
-//! Promises:
+//! Guarantees:
 //!
-//! - the last record of every key in the cleaned part stays, with its offset; so do all records
-//!   behind it, tombstones for `delete.retention.ms`, and what a restart must know of producers;
-//! - only segments are cleaned that are not active, stable (no open transaction), old enough, and
-//!   safely on the disk; what that goes by (markers, later batches of a producer) is synced first;
-//! - a damaged batch is never signed with a new checksum: the partition counts as uncleanable, is
-//!   said once, shown in the metrics, and left alone until the next start;
-//! - memory is bounded by the settings, a batch and its decompressed records.
+//! - The latest record of each key in the cleaned range is kept at its offset. So are all later records, tombstones
+//!   for `delete.retention.ms`, and the batches needed to restore producer state.
+//! - Only segments that are inactive, stable (no open transaction), old enough and durable are cleaned. The markers
+//!   and later producer batches that compaction relies on are fsynced first.
+//! - A corrupt batch never gets a new checksum. Its partition is marked uncleanable, logged once, shown in the metrics
+//!   and skipped until the next startup.
+//! - Memory use is bounded by the configured buffers, plus one batch and its decompressed records.
 //!
-//! | file | holds | I/O |
+//! | file | contents | I/O |
 //! |---|---|---|
-//! | `choose.rs` | which part of a log may be cleaned, which log is the dirtiest | |
-//! | `offset_map.rs`, `key_hash.rs` | the last offset of each key | |
-//! | `newest.rs` | what the first walk knows of each offset, for the second | |
-//! | `transactions.rs` | aborted data, markers that may go | |
-//! | `filter.rs` | which records of a batch stay, the batch that is made of them | |
-//! | `group.rs` | which segments become one | |
-//! | `throttle.rs`, `status.rs` | pace, metrics | |
-//! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | one log's cleaning, in two walks | yes |
+//! | `choose.rs` | the cleanable range of a log, and selecting the dirtiest log | |
+//! | `offset_map.rs`, `key_hash.rs` | the latest offset of each key | |
+//! | `latest_bitmap.rs` | per-offset results of the first pass, for the second | |
+//! | `transactions.rs` | aborted data and removable markers | |
+//! | `filter.rs` | filtering the records of a batch and rebuilding it | |
+//! | `group.rs` | grouping segments to merge | |
+//! | `throttle.rs`, `status.rs` | I/O throttling and metrics | |
+//! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | compacting one log in two passes | yes |
 //!
-//! What becomes of each partition, the checkpoints and the threads are in `log_manager/cleaning.rs`.
+//! Scheduling, checkpoints and threads are in `log_manager/cleaning.rs`.
 
 pub(crate) mod choose;
 pub(crate) mod clean;
@@ -46,19 +44,19 @@ pub(crate) mod transactions;
 
 pub use status::CleanerStatus;
 
-/// The keys `log.cleaner.*`, with Kafka's defaults.
+/// The `log.cleaner.*` configs, with Kafka's defaults.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CleanerConfig {
     pub enable: bool,
     pub threads: usize,
-    /// Memory of all threads for the keys.
+    /// Total offset map memory of all threads, in bytes.
     pub dedupe_buffer_size: u64,
-    /// Share of it that may be used.
+    /// The fraction of the offset map that may be filled.
     pub io_buffer_load_factor: f64,
-    /// Memory of all threads for reading and writing.
+    /// Total I/O buffer memory of all threads, in bytes.
     pub io_buffer_size: usize,
     pub io_max_bytes_per_second: f64,
-    /// How long a thread waits that has found nothing to do.
+    /// How long a thread sleeps when there is no log to clean.
     pub backoff_ms: u64,
 }
 
@@ -77,11 +75,11 @@ impl Default for CleanerConfig {
 }
 
 impl CleanerConfig {
-    /// What one thread gets.
+    /// Returns one thread's share of the buffers.
     pub(crate) fn limits(&self) -> clean::Limits {
         let threads = self.threads.max(1);
         clean::Limits {
-            // Kafka's buffer is a Java array.
+            // Kafka's buffer is a Java array, which limits its size.
             map_bytes: (self.dedupe_buffer_size / threads as u64).min(i32::MAX as u64),
             load_factor: self.io_buffer_load_factor,
             buffer_bytes: self.io_buffer_size / threads / 2,

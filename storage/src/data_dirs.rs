@@ -1,18 +1,16 @@
-//! A node's directories: the health of each ([`log_dir`]), and their start: locking,
-//! `meta.properties`, formatting what is new.
+//! A node's data directories: their health ([`log_dir`]), and their locking, validation and formatting at startup.
 //!
-//! This comes before anything else is read, so that every mistake in where the data lies ends in
-//! one sentence:
+//! This runs before anything else is read, so that a misconfigured directory yields one clear error:
 //!
-//! - another process's lock, another cluster's or node's directory, data without its metadata:
-//!   refused, nothing is changed;
-//! - a directory that cannot be used (I/O error, not writable, a file): offline, the others go on;
-//! - all directories empty and no metadata: formatted. A new empty directory beside formatted ones
-//!   is formatted for the same cluster, with its own directory id; it never takes the place of
-//!   one that is missing, because the metadata knows directories by their ids.
+//! - A directory that is locked, belongs to another cluster or node, or has data without metadata is rejected
+//!   unchanged.
+//! - An unusable directory (I/O error, not writable, not a directory) goes offline; the others stay in use.
+//! - If all directories are empty and there is no metadata, they are formatted. A new empty directory next to
+//!   formatted ones is formatted for the same cluster with its own directory ID. It never replaces a missing one,
+//!   because the metadata identifies directories by ID.
 //!
-//! A node of a cluster that is still to form learns the cluster's id from the others, so locking
-//! ([`LockedDirs`]) and formatting are two steps.
+//! During cluster bootstrap a node learns the cluster ID from its peers, so locking ([`LockedDirs`]) and formatting are
+//! separate steps.
 
 mod check;
 pub mod log_dir;
@@ -36,12 +34,12 @@ use crate::random_id::random_uuid;
 use check::Contents;
 use log_dir::LogDir;
 
-/// Folder of our own metadata in the metadata directory.
+/// The subdirectory of the metadata directory that holds Barnabas's metadata.
 pub const METADATA_FOLDER: &str = "__cluster_metadata-1";
-/// Folder of Kafka's metadata log; only ever read.
+/// The subdirectory that holds Kafka's KRaft metadata log. Barnabas only reads it.
 pub const KAFKA_METADATA_FOLDER: &str = "__cluster_metadata-0";
 
-/// Where a node's data is to lie, from its configuration.
+/// The configured locations of a node's data.
 #[derive(Clone, Debug)]
 pub struct DataDirsConfig {
     /// `log.dirs`, at least one.
@@ -49,19 +47,19 @@ pub struct DataDirsConfig {
     /// `metadata.log.dir`; the first log directory if not set.
     pub metadata_dir: Option<PathBuf>,
     pub node_id: i32,
-    /// The cluster id that is asked for; otherwise that of the directories, or a new one.
+    /// The required cluster ID. If `None`, the stored ID is used, or a new one is generated.
     pub cluster_id: Option<String>,
 }
 
-/// One log directory after the start.
+/// The state of one log directory at startup.
 #[derive(Debug)]
 pub struct DataDir {
     pub log_dir: Arc<LogDir>,
-    /// `None` for a directory that is offline and whose id could not be read.
+    /// `None` if the directory is offline and its ID could not be read.
     pub directory_id: Option<Uuid>,
-    /// The marker of a clean stop. It is still there: the log manager takes it away.
+    /// The clean shutdown marker. The file still exists; the log manager deletes it.
     pub clean_shutdown: Option<CleanShutdown>,
-    /// Formatted by this start.
+    /// The directory was formatted during this startup.
     pub is_new: bool,
 }
 
@@ -70,17 +68,17 @@ pub struct DataDir {
 pub struct DataDirs {
     pub cluster_id: String,
     pub node_id: i32,
-    /// In the order of the configuration.
+    /// In the order of `log.dirs`.
     pub log_dirs: Vec<DataDir>,
     pub metadata_dir: PathBuf,
-    /// By this one the node is known to the metadata quorum.
+    /// The directory ID that identifies this node in the metadata quorum.
     pub metadata_directory_id: Uuid,
     /// This node has never run.
     pub is_new: bool,
     pub(crate) locks: Vec<DirLock>,
 }
 
-/// Why a node's directories cannot be used. Every text is one sentence for the user.
+/// An error opening a node's directories. Each message is written for the operator.
 #[derive(Debug, Error)]
 pub enum DataDirsError {
     #[error("No log directory is configured")]
@@ -137,7 +135,7 @@ pub enum DataDirsError {
 }
 
 impl DataDirsError {
-    /// Whether only this directory is concerned, so that the others can go on without it.
+    /// Returns whether the error affects only one directory, so that the others remain usable.
     fn is_local(&self) -> bool {
         matches!(self, Self::NotADirectory(_) | Self::Unusable { .. })
     }
@@ -153,16 +151,16 @@ struct Opened {
     lock: DirLock,
 }
 
-/// Where the metadata is that says which topics there are.
+/// Where the cluster metadata is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataHome {
-    /// In these directories.
+    /// In this node's directories.
     Here,
-    /// On other nodes: this node is only a broker, or one of several controllers.
+    /// On other nodes: this node is a broker only, or one of several controllers.
     Elsewhere,
 }
 
-/// All directories of a node, locked and checked, and nothing written yet.
+/// A node's directories after locking and validation, before formatting.
 #[derive(Debug)]
 pub struct LockedDirs {
     config: DataDirsConfig,
@@ -173,7 +171,10 @@ pub struct LockedDirs {
 }
 
 impl LockedDirs {
-    /// Locks and checks all directories.
+    /// Locks and validates all directories.
+    ///
+    /// # Errors
+    /// Fails if a directory is locked or inconsistent, or if the metadata directory is unusable.
     pub fn lock(
         config: &DataDirsConfig,
         metadata: MetadataHome,
@@ -193,7 +194,7 @@ impl LockedDirs {
         for dir in dirs {
             match open_dir(fs, &dir) {
                 Ok(one) => opened.push(one),
-                // Without its metadata a node can do nothing.
+                // The node cannot run without its metadata directory.
                 Err(error) if error.is_local() && dir != metadata_dir => failed.push((dir, error)),
                 Err(error) => return Err(error),
             }
@@ -202,19 +203,19 @@ impl LockedDirs {
         check::not_formatted_over(&opened, &config.log_dirs, &metadata_dir, metadata)?;
         let any_formatted = opened.iter().any(|one| one.meta.is_some());
         if !any_formatted && !failed.is_empty() {
-            // What a directory holds that cannot be read is not known: no new cluster then.
+            // The unreadable directory may hold an existing cluster, so do not create a new one.
             return Err(failed.swap_remove(0).1);
         }
         Ok(Self { config: config.clone(), metadata_dir, metadata, opened, failed })
     }
 
-    /// The cluster that the directories belong to, or that was asked for.
+    /// Returns the stored cluster ID, or else the configured one.
     pub fn cluster_id(&self) -> Option<&str> {
         let stored = self.opened.iter().find_map(|one| one.meta.as_ref());
         stored.map(|meta| &meta.cluster_id).or(self.config.cluster_id.as_ref()).map(String::as_str)
     }
 
-    /// Whether no node has run on these directories yet.
+    /// Returns whether no node has run on these directories yet.
     fn is_new(&self) -> bool {
         match self.metadata {
             MetadataHome::Here => !self.has_metadata(),
@@ -232,13 +233,16 @@ impl LockedDirs {
         self.opened.iter().any(|one| one.contents.a_partition.is_some())
     }
 
-    /// Whether this node knows a cluster's metadata.
+    /// Returns whether the metadata directory contains cluster metadata.
     pub fn has_metadata(&self) -> bool {
         self.opened.iter().any(|one| one.dir == self.metadata_dir && one.contents.has_metadata)
     }
 
-    /// The id of the directory for the metadata. One that is not formatted yet gets it now, and
-    /// keeps it whatever happens: others may have been told.
+    /// Returns the ID of the metadata directory. For an unformatted directory, durably reserves one, because it may be
+    /// sent to peers before formatting.
+    ///
+    /// # Errors
+    /// `Unusable` if the reserved ID cannot be read or written.
     pub fn metadata_directory_id(&self, fs: &dyn Fs) -> Result<Uuid, DataDirsError> {
         let dir = &self.metadata_dir;
         let formatted = self.opened.iter().find(|one| one.dir == *dir);
@@ -248,8 +252,10 @@ impl LockedDirs {
         }
     }
 
-    /// Formats the directories that are new: for the cluster with this id, or else for the one that
-    /// they belong to, or for a new one.
+    /// Formats new directories with `cluster_id`, or else the stored or configured ID, or else a random one.
+    ///
+    /// # Errors
+    /// Fails if the cluster ID conflicts, or if the metadata directory or every log directory is unusable.
     pub fn format(
         mut self,
         cluster_id: Option<String>,
@@ -277,28 +283,31 @@ impl LockedDirs {
 }
 
 impl DataDirs {
-    /// Locks and checks all directories and formats the new ones, for a new cluster if there is none.
+    /// Locks, validates and formats the directories, creating a new cluster if none exists.
+    ///
+    /// # Errors
+    /// The errors of [`LockedDirs::lock`] and [`LockedDirs::format`].
     pub fn open(config: &DataDirsConfig, fs: &dyn Fs) -> Result<Self, DataDirsError> {
         LockedDirs::lock(config, MetadataHome::Here, fs)?.format(None, fs)
     }
 
-    /// Keeps the directories locked and leaves the logs in them alone: for a controller that is no
-    /// broker.
+    /// Drops the log directories but keeps them locked. Used by controller-only nodes.
     #[must_use]
     pub fn without_logs(mut self) -> Self {
         self.log_dirs.clear();
         self
     }
 
-    /// Ids of the log directories that are online.
+    /// Returns the IDs of the online log directories.
     pub fn online_directory_ids(&self) -> Vec<Uuid> {
         let online = self.log_dirs.iter().filter(|dir| !dir.log_dir.is_offline());
         online.filter_map(|dir| dir.directory_id).collect()
     }
 
-    /// The epoch of the broker that stopped cleanly, if all log directories agree on it. One that was
-    /// copied back from an earlier stop lacks what came after it, and one that is offline or new may
-    /// stand for a disk whose replicas are gone: the cluster must not count on this node then.
+    /// Returns the broker epoch of the last clean shutdown, if all log directories agree on it.
+    ///
+    /// A directory restored from an earlier shutdown lacks later records, and an offline or new one may mean that
+    /// replicas were lost. In these cases the controller must treat the shutdown as unclean.
     pub fn stopped_broker_epoch(&self) -> Option<i64> {
         let stops = self.log_dirs.iter().map(|dir| dir.clean_shutdown);
         let mut epochs = stops.map(|stop| stop.and_then(|stop| stop.broker_epoch));
@@ -306,7 +315,7 @@ impl DataDirs {
         epochs.all(|epoch| epoch == Some(first)).then_some(first)
     }
 
-    /// Formats what is new among `opened`; whatever has `failed` is offline.
+    /// Formats the new directories in `opened` and marks those in `failed` as offline.
     fn format(
         &mut self,
         fs: &dyn Fs,
@@ -327,7 +336,7 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Leaves out a metadata directory that is no log directory, and puts the others in order.
+    /// Removes a dedicated metadata directory from the list and sorts the rest in config order.
     fn keep_log_dirs(&mut self, log_dirs: &[PathBuf]) -> Result<(), DataDirsError> {
         let place = |dir: &DataDir| log_dirs.iter().position(|path| path == dir.log_dir.path());
         self.log_dirs.retain(|dir| place(dir).is_some());
@@ -340,7 +349,7 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Writes what is missing of a directory's `meta.properties`, and keeps its lock.
+    /// Creates or completes a directory's `meta.properties`, and keeps its lock.
     fn format_dir(&mut self, fs: &dyn Fs, one: Opened) -> Result<DataDir, DataDirsError> {
         let is_new = one.meta.is_none();
         let mut meta = one.meta.unwrap_or_else(|| MetaProperties {
@@ -360,7 +369,7 @@ impl DataDirs {
                     fs.sync_dir(parent).map_err(|e| unusable(&one.dir, e))?;
                 }
                 if reserved.is_some() {
-                    // It says nothing more, and may stay.
+                    // The file is ignored from now on, so a failure to delete it is harmless.
                     let _stays = reserved_id::remove(fs, &one.dir);
                 }
                 id

@@ -1,6 +1,6 @@
-//! A delay by a clock that may be set.
+//! A delay that tolerates changes of the wall clock.
 
-/// Something that happens some time after it was asked for.
+/// A delay measured from a wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Delay {
     since_ms: i64,
@@ -12,8 +12,8 @@ impl Delay {
         Self { since_ms: now_ms, delay_ms }
     }
 
-    /// Whether it is over. It begins anew when the clock was set back: it must not last until the
-    /// clock has caught up.
+    /// Returns whether the delay has elapsed. If the clock was set back, the delay restarts instead of waiting for the
+    /// clock to catch up.
     pub(crate) fn is_over(&mut self, now_ms: i64) -> bool {
         self.since_ms = self.since_ms.min(now_ms);
         now_ms.saturating_sub(self.since_ms) >= self.delay_ms

@@ -1,5 +1,5 @@
-//! The small files of a log directory and of a partition's: their names, their bytes, and how they are
-//! read without being trusted. `docs/FILES.md` has all files on one page.
+//! Names, formats and defensive parsers of the small files in log and partition directories. See `docs/FILES.md` for an
+//! overview.
 
 pub mod checkpoint;
 pub mod clean_shutdown;

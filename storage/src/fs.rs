@@ -1,15 +1,15 @@
-//! The disk seam: the few operations that the log engine asks of a file system.
+//! The file system abstraction used by the log engine.
 //!
-//! [`RealFs`] is the machine's own; [`MemFs`] keeps files in memory, knows what has been synced
-//! and forgets the rest at a simulated power cut; [`FaultyFs`] wraps another one and fails by
-//! rule. Everything in this crate takes an `Arc<dyn Fs>`.
+//! [`RealFs`] uses the operating system. [`MemFs`] keeps files in memory and loses unsynced changes in a simulated
+//! power failure. [`FaultyFs`] wraps another file system and injects faults. Everything in this crate takes an
+//! `Arc<dyn Fs>`.
 //!
-//! What a caller may rely on, and what it may not:
+//! The contract:
 //!
-//! - `sync_data` makes a file's bytes and length durable, not its name. A new, renamed or removed
-//!   name is durable after `sync_dir` of the directory that holds it.
-//! - A write may be short, and may fail after it has written a part.
-//! - After a failed sync nothing is known about the file's bytes on the disk.
+//! - `sync_data` makes a file's contents and length durable, but not its name. Creating, renaming or removing a
+//!   file is durable after `sync_dir` on its directory.
+//! - A write may be short, and may fail after writing part of the data.
+//! - After a failed fsync, the contents of the file on disk are unknown.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -39,79 +39,83 @@ pub enum OpenMode {
     Read,
     /// Must exist.
     ReadWrite,
-    /// Made if it is not there; its bytes are kept if it is.
+    /// Created if missing; an existing file is not truncated.
     Create,
     /// Must not exist.
     CreateNew,
 }
 
-/// One name in a directory.
+/// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
     pub name: String,
     pub is_dir: bool,
 }
 
-/// What is known of a file without opening it.
+/// The size and modification time of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
     /// Size in bytes.
     pub len: u64,
-    /// When it was last written, in ms since 1970.
+    /// Modification time in milliseconds since the Unix epoch.
     pub modified_ms: i64,
 }
 
-/// The space of the file system that holds a path, in bytes.
+/// The size and free space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     pub total: u64,
     pub usable: u64,
 }
 
-/// A file system.
+/// A file system. Every fallible method returns the underlying I/O error.
 pub trait Fs: Debug + Send + Sync + 'static {
+    /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Makes a directory and those above it; no error if it exists.
+    /// Creates a directory and its parents, unless they exist.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Renames a file or a directory; a file at `to` is replaced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Deletes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory with all that it holds.
+    /// Deletes a directory recursively.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// The names in a directory, sorted. Names that are not UTF-8 are left out: Kafka makes none.
+    /// Lists a directory, sorted by name. Skips names that are not UTF-8, which Kafka never creates.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
+    /// Returns whether a file or directory exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Of a file; `NotFound` if there is none.
+    /// Returns the metadata of a file, or `NotFound`.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
-    /// Sets when a file was last written, in ms since 1970. It may do nothing: only retention of
-    /// records without timestamps goes by it.
+    /// Sets the modification time, in milliseconds since the Unix epoch. May be a no-op: only the retention of records
+    /// without timestamps uses it.
     fn set_modified(&self, _path: &Path, _modified_ms: i64) -> io::Result<()> {
         Ok(())
     }
-    /// Makes the names in a directory durable.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Has everything below a directory written in one go, so that many syncs that follow find
-    /// little left to do. It may do nothing: what has to be durable is synced all the same.
+    /// Writes back everything below a directory at once, to speed up many subsequent fsyncs. This is only a hint and
+    /// guarantees no durability.
     fn sync_ahead(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
-    /// Whether [`Fs::sync_all`] may be asked for.
+    /// Returns whether [`Fs::sync_all`] is supported.
     fn can_sync_all(&self) -> bool {
         false
     }
-    /// Makes everything below a directory durable, names included, as if each file and directory
-    /// had been synced; an error that any of them would have told of is told here.
+    /// Makes everything below a directory durable, as if each file and directory were fsynced. Returns any error that
+    /// one of those fsyncs would have returned.
     fn sync_all(&self, _path: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Returns the space of the file system that contains `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;
-    /// Makes a file that holds this much of the disk's room. It may do nothing.
+    /// Creates a file with `bytes` of preallocated space. May be a no-op.
     fn reserve(&self, _path: &Path, _bytes: u64) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// An open file. All operations name their position, so a file may be shared by threads.
+/// An open file. All I/O is positional, so threads can share it.
 pub trait File: Debug + Send + Sync + 'static {
     /// One `pwritev`: may write less than all of `parts`. Returns the bytes written.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
@@ -119,12 +123,13 @@ pub trait File: Debug + Send + Sync + 'static {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
-    /// Has the disk begin to write these bytes, so that a sync that follows finds little left to
-    /// do. It may do nothing.
+    /// Hints that writeback of this range should start, to speed up a later fsync.
     fn write_out_soon(&self, _position: u64, _bytes: u64) {}
+    /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Returns the size in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// The file's descriptor, for `sendfile` and for locks; `None` where there is none.
+    /// Returns the file descriptor for `sendfile` and locking, if there is one.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 
     /// Returns the watch that must track calls on [`File::as_fd`], if the file is in a log directory.
@@ -132,13 +137,16 @@ pub trait File: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns whether the size is zero.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// Writes all of `parts` at `position`, going on after short writes. On an error some of it may
-/// have been written.
+/// Writes all of `parts` at `position`, retrying after short writes.
+///
+/// # Errors
+/// Returns any I/O error. Part of the data may have been written.
 pub fn write_all_at(
     file: &dyn File,
     mut parts: &mut [IoSlice<'_>],
@@ -159,20 +167,22 @@ pub fn write_all_at(
     Ok(())
 }
 
-/// Makes `bytes` all that the file holds.
+/// Replaces the contents of the file with `bytes`.
 pub(crate) fn write_whole(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
     write_all_at(file, &mut [IoSlice::new(bytes)], 0)?;
     end_at(file, bytes.len() as u64)
 }
 
-/// Makes the file end at `len`. One that ends there is let alone: ext4 takes a file that is cut to
-/// nothing, were it new, for one that is being replaced, and writes it out as soon as it is closed,
-/// each by itself.
+/// Sets the file's length, unless it is `len` already. ext4 treats truncation to zero, even of a new file, as a
+/// replacement and writes each such file back separately on close.
 pub(crate) fn end_at(file: &dyn File, len: u64) -> io::Result<()> {
     if file.len()? == len { Ok(()) } else { file.set_len(len) }
 }
 
-/// Fills `buf` from `position` on. `UnexpectedEof` when the file ends before.
+/// Fills `buf` from `position`.
+///
+/// # Errors
+/// `UnexpectedEof` if the file is too short, or any other I/O error.
 pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> io::Result<()> {
     while !buf.is_empty() {
         match file.read_at(buf, position) {
@@ -188,7 +198,10 @@ pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> 
     Ok(())
 }
 
-/// Fills as much of `buf` from `position` on as the file has. Returns the bytes read.
+/// Reads from `position` until `buf` is full or the file ends. Returns the number of bytes read.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn read_at_most(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
     let mut filled = 0;
     while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -202,7 +215,10 @@ pub fn read_at_most(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resul
     Ok(filled)
 }
 
-/// Reads a whole small file. `InvalidData` when it is larger than `limit` bytes.
+/// Reads a whole small file.
+///
+/// # Errors
+/// `InvalidData` if it is larger than `limit` bytes, or any other I/O error.
 pub fn read_file(fs: &dyn Fs, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = fs.open(path, OpenMode::Read)?;
     let len = file.len()?;
@@ -215,8 +231,11 @@ pub fn read_file(fs: &dyn Fs, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Replaces a small file in one step that survives a power cut: writes `<path>.tmp`, syncs it,
-/// renames it over `path`, syncs the directory.
+/// Atomically and durably replaces a small file: writes and fsyncs `<path>.tmp`, renames it to `path`, and fsyncs the
+/// directory.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn replace_file(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(fs, path, bytes, true)?;
     match path.parent() {
@@ -225,13 +244,12 @@ pub fn replace_file(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Replaces a small file for everybody who reads it; the caller makes the new one durable. A power
-/// cut before that may leave neither.
+/// Replaces a small file without an fsync. A power failure before the caller makes it durable may lose both versions.
 pub(crate) fn replace_file_unsynced(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(fs, path, bytes, false)
 }
 
-/// Removes a file that may not be there.
+/// Deletes a file if it exists.
 pub(crate) fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     match fs.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -248,7 +266,7 @@ fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8], sync: bool) -> io::Result<()>
     if sync {
         file.sync_data()?;
     } else {
-        // A rename over another file is written out at once, each by itself, by ext4.
+        // Avoid renaming over an existing file, which makes ext4 write the new file back immediately.
         remove_if_there(fs, path)?;
     }
     drop(file);

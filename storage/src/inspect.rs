@@ -1,18 +1,18 @@
-//! Looking at the files of log directories without trusting them, and repairing them.
+//! Inspection, verification and repair of log directories.
 //!
-//! Everything is read in windows, front to back, however large a file is. But for a repair nothing is
-//! written and nothing is locked, so a running broker does not notice. Damage is an answer, never a panic.
+//! Files of any size are read sequentially through a window. Only a repair writes or locks anything, so the other tools
+//! can run next to a broker. Corruption is reported and never causes a panic.
 //!
-//! | module | is |
+//! | module | purpose |
 //! |---|---|
-//! | `file_kind` | what a file holds, by its name |
-//! | [`batches`] | `.log` files and metadata snapshots, batch by batch |
-//! | [`rows`] | `.index`, `.timeindex`, `.txnindex`, entry by entry |
-//! | [`verify`] | `barnabas log verify`: every byte of a directory |
-//! | [`scrub`] | the same of sealed files, slowly, beside a running broker |
-//! | [`repair`] | `barnabas storage repair`: cuts what is damaged, keeps what is cut |
-//! | [`info`] | `barnabas storage info`: what a directory is and holds |
-//! | [`survey`], [`batch_file`], [`kafka_metadata`] | what an import from Kafka reads |
+//! | `file_kind` | identifies a file by its name |
+//! | [`batches`] | reads `.log` files and metadata snapshots |
+//! | [`index_entries`] | reads `.index`, `.timeindex` and `.txnindex` files |
+//! | [`verify`] | `barnabas log verify`: checks every byte of a directory |
+//! | [`scrub`] | checks sealed files slowly inside a running broker |
+//! | [`repair`] | `barnabas storage repair`: truncates corrupt logs and saves the removed bytes |
+//! | [`info`] | `barnabas storage info`: summarizes a directory |
+//! | [`survey`], [`batch_file`], [`kafka_metadata`] | read a Kafka directory for an import |
 
 pub mod batch_file;
 pub mod batches;

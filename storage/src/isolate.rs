@@ -1,21 +1,21 @@
-//! A panic ends the piece of work in which it happens, not the thread that has more to do.
+//! Panic isolation: a panic ends one piece of work, not the thread that runs it.
 //!
-//! Invariant: none is silent. Who isolates gets the reason, and takes down what the work may have
-//! left half done: a log, a log directory, or nothing.
+//! Invariant: no panic is silent. The caller gets the message and takes offline any log or log directory that the work
+//! may have left inconsistent.
 
 use std::any::Any;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Does `work`. If it panics, the error is what the panic said.
+/// Runs `work` and returns the panic message as an error if it panics.
 ///
-/// What `work` shares with others is behind locks that a panic does not poison.
+/// State that `work` shares is behind locks that a panic does not poison.
 pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| message(&*panic).to_owned())
 }
 
-/// Does `work` that leaves nothing half done for others. A panic is logged, with `what` it was, and
-/// gives `None`.
+/// Runs `work`, which must leave no shared state inconsistent. If it panics, logs the panic with `operation` and
+/// returns `None`.
 pub fn attempt<T>(what: impl Display, work: impl FnOnce() -> T) -> Option<T> {
     let done = isolated(work);
     done.inspect_err(|reason| tracing::error!(reason, "Caught a panic in {what}; continuing")).ok()

@@ -1,44 +1,41 @@
-//! The redo journal of a log directory: what makes many small durable appends cost one sync.
+//! The redo journal of a log directory, which makes many small appends durable with one fsync.
 //!
-//! Records are always written to their partition's own file first, so that fetches and a restart
-//! after `kill -9` never need the journal. Syncing a dozen partition files for a dozen small batches
-//! is slow, though. Instead a commit copies the new bytes of all partitions, a *frame*, into one
-//! preallocated file and syncs that. After a loss of power the start writes back what the
-//! partitions' files lack ([`replay`]), before any log is opened.
+//! Records are always written to their segment first, so fetches and a restart after `kill -9` never need the journal.
+//! But fsyncing a dozen segments for a dozen small batches is slow. Instead, a commit copies the new bytes of all
+//! partitions as one *frame* into a preallocated file and fsyncs only that. After a power failure, startup writes the
+//! missing bytes back to the segments ([`replay`]) before any log is opened.
 //!
-//! Promise: when [`Frame::commit`] has returned `Ok`, a start after a power cut finds the frame's
-//! bytes in the partitions' files, or an error. It also finds how far each partition was durable:
-//! damage before that is no torn tail.
+//! Guarantee: once [`Frame::commit`] returns `Ok`, startup after a power failure either restores the frame's bytes or
+//! fails. It also learns each partition's durable end offset, so corruption before that offset is not mistaken for a
+//! torn write.
 //!
-//! State: a partition is *in debt* while frames hold bytes of it that its own file may lack.
-//! Syncing the file settles the debt, and frames that nobody needs are written over. The space is
-//! bounded: when there is none left, logs sync their own files instead ([`CommitError::Full`]).
+//! A partition is *dirty* while frames hold bytes that its segments may lack. Fsyncing the segments makes it clean, and
+//! frames that are no longer needed are overwritten. When the journal is full, logs fsync their own files instead
+//! ([`CommitError::Full`]).
 //!
 //! Invariants:
 //!
-//! - bytes are in the partition's file before they are in a frame; names and `partition.metadata` of
-//!   that file are durable before;
-//! - one frame is written and synced at a time, so of all frames that count only the newest may be
-//!   torn; a gap before it is damage;
-//! - before a file that frames may hold bytes of is cut or replaced, the frames' bytes are
-//!   *forgotten*, durably ([`Journal::forget`]). A deleted segment is not there any more, a topic
-//!   that was made anew has another id: replay passes their bytes over;
-//! - a clean stop closes the journal: then nothing in it counts, whatever it holds.
+//! - Bytes are written to the segment before they enter a frame. The segment's directory entry and
+//!   `partition.metadata` are durable before that.
+//! - Frames are written and fsynced one at a time, so only the newest live frame can be torn. An earlier gap is
+//!   corruption.
+//! - Before a segment is truncated or replaced, its bytes in the journal are durably *invalidated*
+//!   ([`Journal::invalidate`]). Replay skips deleted segments and recreated topics, which have a new ID.
+//! - A clean shutdown closes the journal, which invalidates all of it.
 //!
-//! Failure cases: a full disk passes (the logs sync their own files); any other failed write or sync
-//! is final for the log directory, and is never repeated. A journal that cannot be read or that was
-//! damaged takes its directory offline at the start, in one sentence: it may hold the only copy of
-//! acknowledged records.
+//! A full disk is temporary: the logs fsync their own files. Any other failed write or fsync takes the log directory
+//! offline and is never retried. So does an unreadable or corrupt journal at startup, because it may hold the only copy
+//! of acknowledged records.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `format.rs` | the bytes |
-//! | `ring.rs` | which bytes may be written over |
-//! | `ledger.rs` | who needs which frame, and how far each partition is durable |
+//! | `format.rs` | the on-disk format |
+//! | `ring.rs` | space allocation |
+//! | `dirty_table.rs` | the frames that each partition needs, and its durable end offset |
 //! | `write.rs` | writing frames |
-//! | `replay.rs` | what a start does with them |
-//! | `pending.rs` | the same, seen without writing |
-//! | `listing.rs` | what the file holds, for people |
+//! | `replay.rs` | replay at startup |
+//! | `pending.rs` | a read-only view of the result of a replay |
+//! | `listing.rs` | the contents for `barnabas log dump` |
 
 mod format;
 mod ledger;
@@ -70,13 +67,13 @@ use write::JournalFile;
 pub use ledger::PartitionKey;
 pub(crate) use write::{CommitError, Dirty, Frame};
 
-/// Its name in the log directory. Kafka lets plain files there alone.
+/// The name of the journal in the log directory. Kafka ignores plain files there.
 pub const JOURNAL_FILE: &str = "barnabas-journal";
 
-/// A smaller one would be full all the time.
+/// A smaller journal would be full all the time.
 const CAPACITY_MIN: u64 = 32 << 10;
 
-/// Why a log directory's journal cannot be used at the start. Every text is one sentence.
+/// An error opening or replaying a journal at startup.
 #[derive(Debug, Error)]
 pub enum JournalError {
     #[error("cannot use the journal {}: {source}", path.display())]
@@ -94,14 +91,14 @@ pub enum JournalError {
     Newer { path: PathBuf, version: u32 },
 }
 
-/// What a start has found in a journal.
+/// The result of opening and replaying a journal.
 #[derive(Debug, Default)]
 pub struct Started {
-    /// `None` if none is wanted.
+    /// `None` if the journal is disabled.
     pub journal: Option<Arc<Journal>>,
-    /// How far each partition was durable before.
+    /// The durable end offset of each partition before the restart.
     pub durable_ends: HashMap<PartitionKey, i64>,
-    /// Segments that were made sure of, and bytes that they had lacked.
+    /// Number of segments replayed. `bytes_written` is the number of bytes that they lacked.
     pub segments: usize,
     pub bytes_written: u64,
 }
@@ -112,15 +109,19 @@ pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: Arc<LogDir>,
     path: PathBuf,
-    /// Held while a frame is written and synced. Taken before `ledger`.
+    /// Held while a frame is written and fsynced. Taken before `dirty_table`.
     file: Mutex<JournalFile>,
     ledger: Mutex<Ledger>,
 }
 
 impl Journal {
-    /// Replays what an unclean stop has left in `dir`, before any of its logs is opened, and makes
-    /// the journal ready. Its file is made by the first commit. Without `capacity` there will be
-    /// none, but what an earlier run has left is replayed all the same.
+    /// Opens the journal of `dir` and replays it after an unclean shutdown. Must run before any log is opened.
+    ///
+    /// The first commit creates the file. A `capacity` of `None` disables the journal, but an existing one is still
+    /// replayed.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the journal is corrupt or has a newer format.
     pub fn start(
         fs: &Arc<dyn Fs>,
         dir: &Arc<LogDir>,
@@ -140,8 +141,8 @@ impl Journal {
             None => new_generation().map_err(failed)?,
         };
         if was_open {
-            // From here on no bytes count, whatever becomes of the files that they belong to. How
-            // far the partitions are durable outlives another power cut.
+            // Invalidate the replayed bytes, because their segments may change from now on. The durable end offsets
+            // stay valid across another power failure.
             let bytes_from = replayed.next_sequence;
             let header = Header { is_open: capacity.is_some(), generation, bytes_from };
             write::rewrite_header(&**fs, &path, header).map_err(failed)?;
@@ -167,23 +168,23 @@ impl Journal {
         &self.dir
     }
 
-    /// The newest frame that is durable. What is in a partition's file now holds everything of
-    /// that partition in the frames up to it.
+    /// Returns the sequence number of the newest durable frame. The segments already contain all bytes of the frames up
+    /// to it.
     pub(crate) fn last_sequence(&self) -> u64 {
         self.ledger.lock().last_sequence()
     }
 
-    /// The partition's own file holds, durably, what frames up to `sequence` hold of it.
+    /// Records that the partition's segments durably contain its bytes of all frames up to `sequence`.
     pub(crate) fn settled(&self, key: PartitionKey, sequence: u64) {
         self.ledger.lock().settled(key, sequence);
     }
 
-    /// The partition's own files are durable up to `durable_end`. The next frame says so.
+    /// Records that the partition's segments are durable up to `durable_end`. The next frame persists this.
     pub(crate) fn note(&self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
         self.ledger.lock().note(key, topic, durable_end);
     }
 
-    /// The partition has been deleted.
+    /// Stops tracking a deleted partition.
     pub(crate) fn remove(&self, key: PartitionKey) {
         self.ledger.lock().remove(key);
     }
@@ -192,18 +193,18 @@ impl Journal {
         self.ledger.lock().is_in_debt(key)
     }
 
-    /// Partitions in debt, oldest debt first.
+    /// Returns the dirty partitions, oldest first.
     pub(crate) fn debtors(&self) -> Vec<PartitionKey> {
         self.ledger.lock().debtors()
     }
 
-    /// Whether it is time to settle debts.
+    /// Returns whether dirty partitions should be flushed to free space.
     pub(crate) fn is_half_full(&self) -> bool {
         let ledger = self.ledger.lock();
         ledger.ring.used() > ledger.ring.capacity() / 2
     }
 
-    /// Whether a note waits for the next frame.
+    /// Returns whether any durable end offset has yet to be written.
     pub(crate) fn has_notes(&self) -> bool {
         self.ledger.lock().has_unwritten()
     }

@@ -1,28 +1,27 @@
-//! One machine's partition logs on one machine's disks, in Kafka's own bytes and file names.
+//! Local storage of partition logs, in Kafka's file formats and directory layout.
 //!
-//! A row of rooms, lowest first; each uses only those above it in this table:
+//! The modules are layered. Each uses only those listed before it:
 //!
-//! | room | is |
+//! | module | purpose |
 //! |---|---|
-//! | [`fs`] | the disk seam: real, in memory, faulty |
-//! | [`files`] | the small files of a log directory and of a partition's: names, bytes |
-//! | [`data_dirs`] | a node's directories: locked, checked, formatted; the health of each |
-//! | `segment` | batches in a file, its indexes, the descriptors that are kept open |
-//! | [`journal`] | the redo journal of a log directory: many small durable appends for one sync |
-//! | [`log`] | one partition's log: append, read, roll, sync, recover, truncate, retention |
+//! | [`fs`] | the file system abstraction: real, in-memory and fault-injecting |
+//! | [`files`] | names and formats of the small files in log and partition directories |
+//! | [`data_dirs`] | locking, validation, formatting and health of a node's directories |
+//! | `segment` | a file of batches, its indexes, and the cache of open files |
+//! | [`journal`] | the redo journal, which makes many small appends durable with one fsync |
+//! | [`log`] | one partition's log: append, read, roll, flush, recovery, truncation, retention |
 //! | `cleaner` | compaction of one log |
-//! | [`log_manager`] | all logs of a node, over its log directories |
-//! | [`inspect`] | looking at files without trusting them, and repairing them |
+//! | [`log_manager`] | all logs of a node, across its log directories |
+//! | [`inspect`] | inspection, verification and repair of files |
 //!
-//! Small things that all of them may use: [`TopicPartition`], [`random_id`], `delay` (by a clock that may
-//! be set), `isolate` (a panic ends one piece of work, not its thread).
+//! All of them may use the utilities [`TopicPartition`], [`random_id`], `delay` and `isolate`.
 //!
 //! Invariants of the crate:
 //!
-//! - Nothing here knows of the network, of async, or of a clock: the time is a parameter.
-//! - Every access to a disk goes through [`fs::Fs`] and [`fs::File`].
-//! - Bytes that come from a disk are never trusted: damage is an error that names file and
-//!   position, never a panic and never a silent cut in the middle of acknowledged data.
+//! - The crate uses no network, async runtime or clock. The current time is a parameter.
+//! - All disk access goes through [`fs::Fs`] and [`fs::File`].
+//! - Data read from disk is untrusted. Corruption is an error with a file and position, never a panic or a silent
+//!   truncation of acknowledged data.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![deny(clippy::todo, clippy::unimplemented)]
 

@@ -1,48 +1,45 @@
-//! One partition's log: a row of segments, the last of which is written.
+//! The log of one partition (Kafka's `UnifiedLog`): a sequence of segments, of which the last is active.
 //!
-//! All methods take `&self`. One short lock orders the writers: inside it offsets are assigned,
-//! the producer's state is checked, the batch is written with one `pwritev` and the new end is
-//! published. Readers never take that lock: the row of segments is a snapshot, the offsets are
-//! atomics.
+//! All methods take `&self`. Appends are serialized by one short lock, under which offsets are assigned, the producer
+//! state is checked, the batch is written with one `pwritev`, and the new end is published. Readers never take that
+//! lock: the segment list is a snapshot and the offsets are atomics.
 //!
 //! Invariants:
 //!
-//! - `log_start_offset <= durable_end <= log_end_offset` and `high_watermark <= log_end_offset`;
-//! - everything before the last stable offset is committed and belongs to no open transaction;
-//! - where no other replica is in sync, an `acks=all` batch lies before the high watermark only once
-//!   it is durable here;
-//! - the row of segments is never empty; base offsets rise; all but the last are full, not empty;
-//! - after a failed write that could not be taken back, or a failed sync, nothing more is written
-//!   (see [`LogDir`]).
+//! - `log_start_offset <= durable_end <= log_end_offset` and `high_watermark <= log_end_offset`.
+//! - Records before the last stable offset are committed and belong to no open transaction.
+//! - If this is the only in-sync replica, the high watermark passes an `acks=all` batch only once it is durable.
+//! - There is at least one segment, base offsets increase, and only the active segment may be empty.
+//! - Nothing is written after a failed fsync, or a failed write that could not be undone (see [`LogDir`]).
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `append.rs`, `follow.rs` | append as leader, as follower |
-//! | `read.rs` | read by offset |
-//! | `end_mark.rs` | where the log ends, for readers without a lock |
+//! | `append.rs`, `follow.rs` | appending as leader and as follower |
+//! | `read.rs` | reading by offset |
+//! | `log_end.rs` | the log end, readable without a lock |
 //! | `transactions.rs` | last stable offset, aborted transactions, markers |
-//! | `unread.rs` | how far behind a reader is |
-//! | `timestamps.rs` | find offsets by timestamp |
-//! | `roll.rs` | begin a new segment |
-//! | `role.rs` | leader or follower, and in which epoch |
-//! | `high_watermark.rs` | what is committed; who waits for that |
-//! | `durable.rs` | make durable by the log's own files |
-//! | `commit.rs` | make many logs durable with one write to the journal |
-//! | `together.rs` | have the logs that one request writes to made durable at once |
-//! | `settle.rs` | sync what so far is durable in the journal only |
+//! | `lag.rs` | the lag of a reader |
+//! | `timestamps.rs` | offset lookup by timestamp |
+//! | `roll.rs` | rolling a new segment |
+//! | `role.rs` | leader or follower role, and its epoch |
+//! | `high_watermark.rs` | the high watermark and its waiters |
+//! | `durable.rs` | durability by fsyncing the log's own files |
+//! | `commit.rs` | durability of many logs with one journal write |
+//! | `group_commit.rs` | sharing one fsync between the appends of a request |
+//! | `flush.rs` | flushing data that is durable only in the journal |
 //! | `flush_timer.rs` | `flush.ms` |
-//! | `sync_queue.rs` | which logs want to be durable, and the threads for it |
-//! | `recover.rs`, `leftovers.rs`, `producers.rs` | open what lies on the disk |
-//! | `truncate.rs` | cut the end |
-//! | `retention.rs` | cut the beginning, delete files |
-//! | `cleaning.rs`, `replace.rs` | what the cleaner asks; put a cleaned segment in the place of others |
-//! | `sealed.rs` | segments that do not change any more, for their sums |
-//! | `checkpoint.rs` | bring the recovery point of a running log up to its end |
-//! | `close.rs` | clean stop |
-//! | `writer.rs` | what the writers' lock protects |
-//! | `producer_state.rs` | what the log remembers of its producers |
-//! | `leader_epoch_cache.rs` | where each leader epoch began |
-//! | `config.rs` | a log's settings |
+//! | `sync_queue.rs` | the queue of logs that need an fsync, and its threads |
+//! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
+//! | `truncate.rs` | truncation |
+//! | `retention.rs` | retention and file deletion |
+//! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
+//! | `sealed.rs` | sealed segments, for checksumming |
+//! | `checkpoint.rs` | advancing the recovery point of a running log |
+//! | `close.rs` | clean shutdown and deletion |
+//! | `writer.rs` | the state under the writer lock |
+//! | `producer_state.rs` | idempotent and transactional producer state |
+//! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
+//! | `config.rs` | the topic configs of a log |
 
 #[cfg(test)]
 mod alone;
@@ -113,22 +110,22 @@ use writer::{CountedProducers, Names, Writer};
 pub use crate::segment::open_files::OpenFiles;
 pub use writer::Unwritable;
 
-/// What the logs of one log directory share.
+/// State shared by the logs of one log directory.
 #[derive(Debug, Clone)]
 pub struct LogContext {
     pub fs: Arc<dyn Fs>,
     pub dir: Arc<LogDir>,
-    /// The descriptors that segments may keep, those of other directories included.
+    /// The file descriptor budget for segments, shared with the other directories.
     pub open_files: OpenFiles,
     pub sync_queue: SyncQueue,
-    /// `producer.id.expiration.ms` when the logs are opened.
+    /// The value of `producer.id.expiration.ms` for loading logs.
     pub producer_id_expiration_ms: i64,
     /// The number of producer state entries in all logs, including those of other directories.
     pub producer_count: Arc<AtomicUsize>,
 }
 
 impl LogContext {
-    /// Where the segments of the log at `path` are.
+    /// Returns the segment directory for the log at `path`.
     fn segment_dir(&self, path: &Arc<Path>) -> Arc<SegmentDir> {
         SegmentDir::new(&self.fs, &self.dir, &self.open_files, path)
     }
@@ -139,7 +136,7 @@ pub struct Log {
     topic_partition: TopicPartition,
     path: Arc<Path>,
     segment_dir: Arc<SegmentDir>,
-    /// For `partition.metadata` and the journal; not known of some old logs of Kafka's.
+    /// Used for `partition.metadata` and the journal. Some old Kafka logs have none.
     topic_id: OnceLock<Uuid>,
     context: LogContext,
     config: ArcSwap<LogConfig>,
@@ -147,24 +144,24 @@ pub struct Log {
     end: EndMark,
     log_start_offset: AtomicI64,
     high_watermark: AtomicI64,
-    /// `i64::MAX` without one; see
+    /// The first unstable offset, or `i64::MAX`. See
     /// [`crate::log::producer_state::ProducerStateManager::first_unstable_offset`].
     first_unstable: AtomicI64,
     durable_end: AtomicI64,
     recovery_point: AtomicI64,
-    /// First offset that no compaction has cleaned; -1 if there was none.
+    /// The first offset not yet compacted, or -1 if the log has never been cleaned.
     clean_point: AtomicI64,
     /// See [`Log::set_replicas_in_sync`].
     replicas_in_sync: AtomicBool,
-    /// Held by a sync, and by whatever must not run beside one. Taken before `writer`.
+    /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
     sync_lock: Mutex<()>,
-    /// Held while the files of segments are synced: the kernel tells of an error only once. Taken
-    /// after `sync_lock`, before `writer`.
+    /// Held while segment files are fsynced, because the kernel reports an error to only one caller. Taken after
+    /// `sync_lock` and before `writer`.
     file_lock: Mutex<()>,
     writer: IoMutex<Writer>,
     waiters: Mutex<Waiters>,
     queue_state: QueueState,
-    /// Why this log takes no appends any more, though its directory may.
+    /// The reason why this log rejects appends, independently of its directory.
     failed: OnceLock<String>,
     deleted_files: Mutex<Vec<DeletedFiles>>,
     checkpointed: Mutex<Checkpointed>,
@@ -172,8 +169,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// A log that is not there yet, in memory only: directory and files come with the first
-    /// append, `partition.metadata` with the topic's id among them.
+    /// Creates an empty log in memory. The first append creates its directory, `partition.metadata` and segment.
     pub fn create(
         context: LogContext,
         topic_partition: TopicPartition,
@@ -193,7 +189,7 @@ impl Log {
         log
     }
 
-    /// Tells a log that was opened whose it is, as `partition.metadata` has it.
+    /// Sets the topic ID of a loaded log, from its `partition.metadata`.
     pub fn identify(self: &Arc<Self>, topic_id: Uuid) {
         self.set_topic_id(topic_id);
     }
@@ -205,20 +201,20 @@ impl Log {
         }
     }
 
-    /// The directory's journal, and this log's key in it.
+    /// Returns the directory's journal and this log's key in it.
     fn journal(&self) -> Option<(&Arc<Journal>, PartitionKey)> {
         let journal = self.context.sync_queue.journal()?;
         let topic_id = self.topic_id.get().copied().filter(|id| !id.is_zero())?;
         Some((journal, PartitionKey { topic_id, partition: self.topic_partition.partition }))
     }
 
-    /// How the directory's journal calls this log.
+    /// Returns this log's journal key and topic name.
     pub(crate) fn journal_key(&self) -> Option<(PartitionKey, Arc<str>)> {
         let (_, key) = self.journal()?;
         Some((key, Arc::clone(&self.topic_partition.topic)))
     }
 
-    /// Puts a log together. Everything in it counts as durable.
+    /// Builds a log from its parts. All its records are considered durable.
     fn assemble(
         context: LogContext,
         topic_partition: TopicPartition,
@@ -262,57 +258,59 @@ impl Log {
         }
     }
 
+    /// Returns the topic and partition.
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }
 
-    /// The partition's directory.
+    /// Returns the partition directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The log directory that it lies in.
+    /// Returns the log directory that contains this log.
     pub fn dir(&self) -> &Arc<LogDir> {
         &self.context.dir
     }
 
-    /// The queue that this log's syncs go through.
+    /// Returns the queue that schedules this log's fsyncs.
     pub fn sync_queue(&self) -> &SyncQueue {
         &self.context.sync_queue
     }
 
+    /// Returns the current config.
     pub fn config(&self) -> Arc<LogConfig> {
         self.config.load_full()
     }
 
-    /// Takes effect with the next append or tick.
+    /// Replaces the config. It takes effect with the next append or tick.
     pub fn update_config(&self, config: LogConfig) {
         self.config.store(Arc::new(config));
     }
 
-    /// Offset of the first record that may be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.log_start_offset.load(Ordering::Acquire)
     }
 
-    /// Offset of the next record.
+    /// Returns the offset of the next record to be appended.
     pub fn log_end_offset(&self) -> i64 {
         self.end.offset()
     }
 
-    /// Everything before this offset is on stable storage.
+    /// Returns the offset below which all records are on stable storage, in a segment or in the journal.
     pub fn durable_end(&self) -> i64 {
         self.durable_end.load(Ordering::Acquire)
     }
 
-    /// What a recovery need not look at: everything before this offset is on stable storage,
-    /// indexes and leader epochs included. It goes into `recovery-point-offset-checkpoint`.
+    /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
+    /// recovery. It is stored in `recovery-point-offset-checkpoint`.
     pub fn recovery_point(&self) -> i64 {
         self.recovery_point.load(Ordering::Acquire)
     }
 
-    /// Looks at the row of segments, and again if that failed and the row is another by now: the
-    /// files of segments that have left it cannot be opened any more.
+    /// Runs `operation` on the segment list. Retries if it fails and the list has changed, because the files of removed
+    /// segments can no longer be opened.
     fn look_at_segments<T, E>(
         &self,
         look: impl Fn(&[Arc<Segment>]) -> Result<T, E>,
@@ -326,21 +324,22 @@ impl Log {
         }
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments in bytes.
     pub fn size(&self) -> u64 {
         self.segments.load().iter().map(|segment| segment.size()).sum()
     }
 
+    /// Returns the number of segments.
     pub fn segment_count(&self) -> usize {
         self.segments.load().len()
     }
 
-    /// Base offsets of all segments.
+    /// Returns the base offsets of all segments.
     pub fn segment_offsets(&self) -> Vec<i64> {
         self.segments.load().iter().map(|segment| segment.base_offset()).collect()
     }
 
-    /// Whether the log takes no writes any more, and why.
+    /// Returns the reason why the log rejects writes, if it does.
     pub fn failure(&self) -> Option<Unwritable> {
         self.check_writable().err()
     }
@@ -351,39 +350,39 @@ impl Log {
         self.dir().is_hung() && self.writer.try_lock().is_none()
     }
 
-    /// A copy of what is known of each producer.
+    /// Returns a copy of the state of all producers.
     pub fn active_producers(&self) -> Vec<ProducerStateEntry> {
         self.writer.lock().producers.active_producers().cloned().collect()
     }
 
-    /// A producer, if the partition knows it.
+    /// Returns a copy of one producer's state, if there is any.
     pub fn producer(&self, producer_id: i64) -> Option<ProducerStateEntry> {
         self.writer.lock().producers.entry(producer_id).cloned()
     }
 
+    /// Returns the latest leader epoch and its start offset.
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         self.writer.lock().epochs.latest()
     }
 
-    /// Epoch of the batch at `offset`, if known.
+    /// Returns the leader epoch of the batch at `offset`, if known.
     pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
         self.writer.lock().epochs.epoch_for_offset(offset)
     }
 
-    /// The answer to OffsetForLeaderEpoch.
+    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> EpochEndOffset {
         let writer = self.writer.lock();
         writer.epochs.end_offset_for_epoch(epoch, writer.next_offset)
     }
 
-    /// Whether the log has files: they are made by the first append.
+    /// Returns whether the log has files. The first append creates them.
     fn is_on_disk(&self, writer: &Writer) -> bool {
         writer.active.has_file() || self.segment_count() > 1
     }
 
-    /// Regular work that needs the time: a `flush.ms` that was set after the records came, and files
-    /// whose deletion is due, which is at once on a full disk. Retention and the expiry of
-    /// producers have their own calls.
+    /// Runs periodic work: applies a newly set `flush.ms`, and deletes files whose delay has elapsed (immediately on a
+    /// full disk). Retention and producer expiry have their own methods.
     pub fn tick(self: &Arc<Self>, now_ms: i64) {
         self.flush_if_due(now_ms);
         self.remove_deleted_files(now_ms);
@@ -395,14 +394,14 @@ impl Log {
         self.lock_writer().producers.remove_expired(now_ms, expiration_ms, self.high_watermark());
     }
 
-    /// Takes no more appends; reads go on.
+    /// Rejects all further appends. Reads continue.
     fn fail(&self, reason: &str) {
         if self.failed.set(reason.to_owned()).is_ok() {
             tracing::error!(log = %self.topic_partition, reason, "Log has failed");
         }
     }
 
-    /// Does a part of the work for this log. A panic in it fails the log, and nobody waits in vain.
+    /// Runs `work`. If it panics, fails the log and all its waiters.
     fn isolated<T>(&self, doing: &str, work: impl FnOnce() -> T) -> Option<T> {
         isolated(work).inspect_err(|reason| self.panicked(doing, reason)).ok()
     }
@@ -412,7 +411,7 @@ impl Log {
         self.fail_waiters();
     }
 
-    /// Takes a segment's damage down as this log's failure, and passes it on.
+    /// Logs `error` if it indicates corruption, and returns it.
     fn note_damage(&self, error: SegmentError) -> SegmentError {
         if let SegmentError::Corrupt { .. } = &error {
             tracing::error!(log = %self.topic_partition, %error, "Log is corrupt");

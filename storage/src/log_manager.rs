@@ -1,31 +1,30 @@
-//! All logs of a node, over its log directories.
+//! The log manager, which owns all partition logs of a node across its log directories.
 //!
-//! The map of logs is behind one lock, under which the disk is only accessed during startup.
-//! What the logs need from time to time (retention, checkpoints, delayed
-//! removal) is done by [`LogManager::tick`], on this manager's own thread if
-//! [`LogManager::start_ticking`] was called. An idle log costs a tick no disk access.
+//! One lock protects the map of logs. The disk is accessed under that lock only during startup. [`LogManager::tick`]
+//! runs the periodic work (retention, checkpoints, delayed deletion), on a background thread if
+//! [`LogManager::start_ticking`] was called. A tick does not access the disk for an idle log.
 //!
 //! Invariants:
-//! - a partition has at most one log, in one directory, and a folder that could not be opened is
-//!   never opened anew at offset 0: it is kept as failed, with the reason;
-//! - of what no topic knows of nothing is ever deleted, not even by retention: it is reported, and
-//!   set aside if its name is needed;
-//! - the marker of a clean stop is written only after everything in its directory is durable, and
-//!   taken away before the first append.
+//! - A partition has at most one log, in one log directory. A log that fails to open is kept as failed, with the
+//!   reason, and is never recreated at offset 0.
+//! - A log that belongs to no known topic is never deleted, not even by retention. It is reported, and renamed as a
+//!   stray if its name is needed.
+//! - The clean shutdown marker is written only after the whole log directory is durable, and is removed before the
+//!   first append.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `open.rs`, `open_dir.rs`, `report.rs` | open and recover what lies on the disks; what is told of it |
-//! | `create.rs` | find or make the log of a partition |
-//! | `lost.rs` | folders that are missing |
-//! | `delete.rs` | delete and set aside |
-//! | `truncate.rs` | cut many logs at once |
-//! | `tick.rs` | regular work, its thread |
-//! | `checkpoint.rs` | the checkpoint files |
-//! | `cleaning.rs`, `cleaner_threads.rs` | compaction: which log is next, what becomes of it; the threads |
-//! | `describe.rs` | what DescribeLogDirs asks for, space |
-//! | `shutdown.rs` | clean stop |
-//! | `parallel.rs` | several threads for one list of work |
+//! | `open.rs`, `open_dir.rs`, `report.rs` | loading and recovery at startup, and the recovery report |
+//! | `create.rs` | looking up or creating the log of a partition |
+//! | `lost.rs` | missing partition directories |
+//! | `delete.rs` | deletion and stray logs |
+//! | `truncate.rs` | truncating many logs at once |
+//! | `tick.rs` | periodic work and its thread |
+//! | `checkpoint.rs` | checkpoint files |
+//! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling and the cleaner threads |
+//! | `describe.rs` | DescribeLogDirs and disk space |
+//! | `shutdown.rs` | clean shutdown |
+//! | `parallel.rs` | running a list of work on several threads |
 
 mod checkpoint;
 pub(crate) mod cleaner_threads;
@@ -76,24 +75,24 @@ pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
 pub use tick::TickReport;
 pub use truncate::Truncation;
 
-/// From how many logs on a directory is synced as a whole, and not each of them. A sync of one
-/// file costs a flush of the disk's cache even if there is nothing to write.
+/// Number of logs from which the whole file system is synced instead of each log. Every fsync flushes the disk cache,
+/// even if there is nothing to write.
 const SYNC_TOGETHER_LOGS_MIN: usize = 32;
 
-/// Settings of a [`LogManager`], with Kafka's defaults.
+/// Configuration of a [`LogManager`], with Kafka's defaults.
 #[derive(Clone, Debug)]
 pub struct LogManagerConfig {
-    /// Logs are opened with it, until the metadata tells each topic's own.
+    /// The config that logs are opened with until the metadata provides each topic's config.
     pub default_log_config: LogConfig,
-    /// `num.recovery.threads.per.data.dir`; used to close logs too.
+    /// `num.recovery.threads.per.data.dir`. Also used to close logs.
     pub recovery_threads_per_data_dir: usize,
-    /// Threads for each log directory that sync what is appended; 0: there are none, somebody calls
+    /// Number of fsync threads per log directory. With 0, the caller must run
     /// [`crate::log::sync_queue::SyncQueue::run_pending`].
     pub sync_threads_per_data_dir: usize,
-    /// Files of segments that are kept open, over all directories.
+    /// Maximum number of open segment files across all log directories.
     pub open_files_max: usize,
-    /// How large the journal of a log directory may become; `None`: there is none, all that is to
-    /// be durable is synced in its own files.
+    /// Maximum size of each log directory's journal. `None` disables the journal, so segment files are fsynced
+    /// directly.
     pub journal_bytes_max: Option<u64>,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval_ms: i64,
@@ -128,7 +127,7 @@ impl Default for LogManagerConfig {
     }
 }
 
-/// All logs of a node.
+/// Owns all partition logs of a node.
 #[derive(Debug)]
 pub struct LogManager {
     config: LogManagerConfig,
@@ -143,11 +142,11 @@ pub struct LogManager {
     flush_timer: FlushTimer,
     flush_thread: Mutex<Option<FlushTimerThread>>,
     closed: AtomicBool,
-    /// Given up with the manager.
+    /// Released when the manager is dropped.
     _locks: Vec<DirLock>,
 }
 
-/// One log directory.
+/// The manager's state for one log directory.
 #[derive(Debug)]
 struct ManagedDir {
     context: LogContext,
@@ -157,7 +156,7 @@ struct ManagedDir {
     removals: Mutex<Vec<PendingRemoval>>,
     low_space: AtomicBool,
     offline_reported: AtomicBool,
-    /// How far partitions were durable when the last run ended, as the journal had it.
+    /// The durable end offsets that the journal recorded at the end of the previous run.
     durable_ends: HashMap<PartitionKey, i64>,
 }
 
@@ -174,22 +173,21 @@ impl ManagedDir {
         !self.log_dir().is_offline()
     }
 
-    /// Everything in this directory is durable in its own files: the journal holds nothing that
-    /// counts. Returns whether that is on the disk.
+    /// Marks the journal as empty. All logs must already be durable in their own files. Returns `false` if the write
+    /// fails.
     fn close_journal(&self) -> bool {
         let Some(journal) = self.context.sync_queue.journal() else { return true };
         journal.close().inspect_err(|error| self.log_dir().take_offline(&error.to_string())).is_ok()
     }
 
-    /// Whether as many logs as these are made durable by one pass over the whole disk. For a few
-    /// that is not faster, since it waits for everything else that lies on it.
+    /// Returns whether to sync the whole file system for this many logs. That is slower for a few logs, because it also
+    /// waits for unrelated data.
     fn syncs_together(&self, logs: usize) -> bool {
         logs >= SYNC_TOGETHER_LOGS_MIN && self.is_online() && self.fs().can_sync_all()
     }
 
-    /// Makes everything in the directory durable. Returns whether it is; if not, the directory is
-    /// offline: it is not known which file the error belongs to. Without a descriptor to sync with
-    /// nothing was tried.
+    /// Makes the whole log directory durable and returns whether that succeeded. An I/O error takes the directory
+    /// offline, because it cannot be attributed to a file. Running out of file descriptors does not.
     fn sync_together(&self) -> bool {
         let sync = || self.fs().sync_all(self.log_dir().path());
         let synced = self.context.open_files.with_descriptor(sync);
@@ -200,28 +198,28 @@ impl ManagedDir {
     }
 }
 
-/// What is known of each partition.
+/// The open, failed and missing logs by partition.
 #[derive(Debug, Default)]
 struct Logs {
     by_partition: HashMap<TopicPartition, Entry>,
     failed: HashMap<TopicPartition, FailedLog>,
-    /// Folders that were missing at the start and nobody has asked for.
+    /// Partition directories that were missing at startup and have not been requested since.
     lost: HashMap<TopicPartition, Vec<Lost>>,
     /// Partitions whose deletion waits for a hung directory, with the index of that directory.
     deleting: HashMap<TopicPartition, usize>,
-    /// Logs in each directory.
+    /// Number of logs in each log directory.
     counts: Vec<usize>,
 }
 
 #[derive(Debug, Clone)]
 struct Entry {
     log: Arc<Log>,
-    /// Unknown if Kafka left no `partition.metadata`, or a damaged one.
+    /// `None` if `partition.metadata` is corrupt, or Kafka did not write one.
     topic_id: Option<Uuid>,
-    /// Place in [`LogManager::dirs`].
+    /// Index into [`LogManager::dirs`].
     dir: usize,
-    /// Somebody has asked for it since the start. Until then it is let alone: no topic may know of
-    /// it, and the retention of its topic is not known.
+    /// The broker has requested this log since startup. Until then retention and compaction skip it, because its topic
+    /// may not exist and its config is unknown.
     is_wanted: bool,
 }
 
@@ -245,7 +243,7 @@ impl Logs {
 }
 
 impl LogManager {
-    /// The log of `partition`, if it is there and could be opened.
+    /// Returns the log of `partition`, or `None` if it does not exist or failed to open.
     pub fn get(&self, partition: &TopicPartition) -> Option<Arc<Log>> {
         self.logs.read().by_partition.get(partition).map(|entry| Arc::clone(&entry.log))
     }
@@ -255,28 +253,28 @@ impl LogManager {
         self.producer_count.load(Ordering::Relaxed)
     }
 
-    /// The id of the topic that the log of `partition` belongs to, as far as it is known.
+    /// Returns the topic ID of the log of `partition`, if known.
     pub fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.logs.read().by_partition.get(partition).and_then(|entry| entry.topic_id)
     }
 
-    /// The id of the directory that the log of `partition` lies in.
+    /// Returns the ID of the log directory that holds `partition`.
     pub fn directory_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         let dir = self.logs.read().by_partition.get(partition)?.dir;
         self.dirs.get(dir)?.directory_id
     }
 
-    /// The files of segments that are open now.
+    /// Returns the cache of open segment files.
     pub fn open_files(&self) -> &OpenFiles {
         &self.open_files
     }
 
-    /// All logs, in no particular order.
+    /// Returns all logs, in no particular order.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.logs.read().by_partition.values().map(|entry| Arc::clone(&entry.log)).collect()
     }
 
-    /// Ids of the directories that are online.
+    /// Returns the IDs of the online log directories.
     pub fn online_directory_ids(&self) -> Vec<Uuid> {
         let online = self.dirs.iter().filter(|dir| dir.is_online());
         online.filter_map(|dir| dir.directory_id).collect()
@@ -302,12 +300,12 @@ impl LogManager {
         self.dirs.iter().map(ManagedDir::log_dir)
     }
 
-    /// Takes another `producer.id.expiration.ms`, from the next check on.
+    /// Updates `producer.id.expiration.ms`. The next expiration check uses the new value.
     pub fn set_producer_id_expiration_ms(&self, expiration_ms: i64) {
         self.producer_id_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
 
-    /// Files of sealed segments that the scrub has found damaged.
+    /// Returns the number of sealed segment files that the scrub found corrupt.
     pub fn damaged_files(&self) -> usize {
         self.log_dirs().map(|dir| dir.sealed().damaged_files()).sum()
     }
@@ -317,7 +315,7 @@ impl LogManager {
         self.log_dirs().map(|dir| dir.truncations_below_high_watermark()).sum()
     }
 
-    /// Damaged files that are gone count no more.
+    /// Stops counting corrupt files that no longer exist.
     pub(crate) fn forget_removed_damage(&self) {
         for dir in &self.dirs {
             let is_there = |file: &Path| dir.fs().exists(file).unwrap_or(true);
@@ -325,12 +323,12 @@ impl LogManager {
         }
     }
 
-    /// Whether every configured directory works.
+    /// Returns whether all log directories are online.
     pub fn all_online(&self) -> bool {
         self.dirs.iter().all(ManagedDir::is_online)
     }
 
-    /// True if no directory is left to work with.
+    /// Returns whether all log directories are offline.
     pub fn all_offline(&self) -> bool {
         !self.dirs.iter().any(ManagedDir::is_online)
     }
@@ -339,7 +337,7 @@ impl LogManager {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// The logs of each directory, in the order of `dirs`.
+    /// Returns the logs of each log directory, in the order of `dirs`.
     fn logs_by_dir(&self) -> Vec<Vec<Arc<Log>>> {
         let mut by_dir = vec![Vec::new(); self.dirs.len()];
         for entry in self.logs.read().by_partition.values() {

@@ -1,32 +1,32 @@
-//! The proofs of what the crate promises, on the file system in memory. `docs/PROOFS.md` has every
-//! promise beside the proof that holds it.
+//! Property tests of the storage guarantees on the in-memory file system. `docs/PROOFS.md` maps each guarantee to its
+//! test.
 //!
-//! All of them run histories: random steps of several partitions that share a log directory. A
-//! [`world::World`] does each step to a real [`crate::LogManager`] and to the [`truth::Truth`] of
-//! each partition, a list of batches, and compares the two.
+//! The tests run histories: random steps on several partitions in one log directory. A [`world::World`] applies each
+//! step to a real [`crate::LogManager`] and to the [`model::LogModel`] of each partition, which is a list of batches,
+//! and compares the two.
 //!
-//! | file | proves |
+//! | file | checks that |
 //! |---|---|
-//! | `histories.rs` | that logs are lists of batches, whatever happens, stops and crashes included |
-//! | `cases.rs` | the same of a few histories that failed once |
-//! | `power_cuts.rs` | that a power cut at any change of the disk loses nothing acknowledged |
-//! | `faults.rs` | that a full or broken disk loses nothing acknowledged, and harms no other disk |
-//! | `bit_flips.rs` | that a flipped bit never gives a reader a wrong record |
-//! | `compaction.rs` | all of this for logs that are compacted |
-//! | `beside.rs` | that compaction harms nothing that happens at the same time |
-//! | `mutants.rs`, `compaction_mutants.rs` | that these proofs fail when a promise is broken |
+//! | `histories.rs` | logs match the model across all operations, shutdowns and crashes |
+//! | `cases.rs` | histories that once failed now pass |
+//! | `power_cuts.rs` | a power failure at any disk operation loses no acknowledged record |
+//! | `faults.rs` | a full or failed disk loses no acknowledged record and affects no other disk |
+//! | `bit_flips.rs` | a flipped bit never returns a wrong record undetected |
+//! | `compaction.rs` | compacted logs have the same guarantees |
+//! | `concurrent.rs` | compaction does not disturb concurrent operations |
+//! | `mutants.rs`, `compaction_mutants.rs` | these tests fail when a guarantee is broken |
 //!
-//! | file | helps |
+//! | file | provides |
 //! |---|---|
-//! | `prover.rs` | many cases from one seed, on all cores, shrunk when one fails |
-//! | `steps.rs` | the steps, and random ones |
-//! | `world.rs`, `truth.rs` | the log manager and what it must show |
-//! | `cleaning.rs`, `compacted_truth.rs` | compaction in a world, and what it may take |
-//! | `pauses.rs` | a thread that stops before an operation while others happen |
-//! | `machine.rs`, `power.rs` | disks, and a switch that turns them off at a certain change |
+//! | `prover.rs` | a parallel, seeded test runner with shrinking |
+//! | `steps.rs` | the steps and their generators |
+//! | `world.rs`, `model.rs` | the simulation and the reference model |
+//! | `cleaning.rs`, `compaction_model.rs` | compaction in the simulation, and the records that it may remove |
+//! | `pauses.rs` | pausing a thread before a file operation while others run |
+//! | `machine.rs`, `power.rs` | simulated disks and power failures |
 //!
-//! A failure prints its seed and the smallest history. `BARNABAS_LONG=1` runs the long forms,
-//! `BARNABAS_SEED` chooses other histories.
+//! A failure prints its seed and the minimal history. `BARNABAS_LONG=1` runs more cases, and `BARNABAS_SEED` selects
+//! other histories.
 
 mod beside;
 mod bit_flips;

@@ -1,13 +1,16 @@
-//! New ids for directories and clusters, and for the names of deleted directories: the only
-//! randomness in this crate.
+//! Random IDs for log directories, clusters and the names of deleted directories. This is the only randomness in the
+//! crate.
 
 use std::fs::File;
 use std::io::{self, Read};
 
 use protocol_codec::Uuid;
 
-/// A random UUID as Kafka makes them: version 4, and its text does not begin with a dash, which
-/// command lines would take for an option.
+/// Returns a random version 4 UUID. As in Kafka, its text never starts with a dash, which would look like a command
+/// line option.
+///
+/// # Errors
+/// Fails if `/dev/urandom` cannot be read.
 pub fn random_uuid() -> io::Result<Uuid> {
     let mut source = File::open("/dev/urandom")?;
     loop {

@@ -1,11 +1,11 @@
 //! One segment of a log: a `.log` file of record batches with its sparse indexes.
 //!
-//! Only the last segment of a log, the active one, is written, by one writer at a time (the log's
-//! lock sees to that); any number of readers read at the same time. Readers may read `size` bytes
-//! and no more: it is published after the bytes have been written.
+//! Only the last segment of a log, the active segment, is written. The log's lock allows one writer at a time, while
+//! any number of readers run concurrently. Readers may read up to `size`, which is published after the bytes are
+//! written.
 //!
-//! A segment has no file until the first append, and its files are open only while they are used,
-//! so that many partitions cost little (see [`kept`]).
+//! To keep partitions cheap, a segment has no file until the first append, and its files are open only while in use
+//! (see [`lazy_files`]).
 
 pub(crate) mod aborted;
 pub(crate) mod cleaned;
@@ -39,13 +39,13 @@ use open_files::{Handle, OpenFile};
 /// "No timestamp", as in record batches.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
-/// Why a segment could not be read.
+/// An error while reading a segment.
 #[derive(Debug, Error)]
 pub enum SegmentError {
-    /// The operating system failed.
+    /// An I/O error.
     #[error("cannot read {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The bytes are not what was written.
+    /// The data is corrupt.
     #[error("{} is corrupt at position {position}: {reason}", path.display())]
     Corrupt { path: PathBuf, position: u64, reason: String },
 }
@@ -57,7 +57,7 @@ pub(crate) struct TimestampOffset {
     pub(crate) offset: i64,
 }
 
-/// What a segment has to know of a batch that is appended.
+/// The fields of an appended batch that the indexes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchFacts {
     pub(crate) base_offset: i64,
@@ -77,33 +77,33 @@ impl From<&BatchHeader> for BatchFacts {
     }
 }
 
-/// One segment; shared by its writer and its readers.
+/// A log segment, shared by its writer and its readers.
 #[derive(Debug)]
 pub(crate) struct Segment {
     base_offset: i64,
     files: Arc<SegmentFiles>,
     log: Handle,
-    /// The `.log` file of a segment that was pinned.
+    /// Keeps the `.log` file open after [`Segment::pin`].
     _pinned: OnceLock<Arc<OpenFile>>,
-    /// The `.log` file is there, open or not.
+    /// The `.log` file exists, although it may be closed.
     has_file: AtomicBool,
     /// Bytes of whole batches in the `.log` file.
     size: AtomicU64,
-    /// When this process first asked whether to roll it.
+    /// When this process first checked whether to roll the segment.
     created_ms: OnceLock<i64>,
     indexes: RwLock<Indexes>,
     aborted: RwLock<Aborted>,
 }
 
-/// `offset` relative to `base_offset`, if an index entry can hold it. Kafka reads the field as a
-/// signed number, so only half of its range is used.
+/// Returns `offset` relative to `base_offset`, if it fits in an index entry. Kafka reads the field as signed, so only
+/// half of its range is used.
 pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<u32> {
     let relative = i32::try_from(offset.checked_sub(base_offset)?).ok()?;
     u32::try_from(relative).ok()
 }
 
 impl Segment {
-    /// A segment without files: they come with the first append.
+    /// Creates a segment in memory. The first append creates its file.
     pub(crate) fn new(dir: Arc<SegmentDir>, base_offset: i64) -> Self {
         Self {
             base_offset,
@@ -118,7 +118,7 @@ impl Segment {
         }
     }
 
-    /// A segment that was found on the disk. Nothing is opened or checked yet.
+    /// Creates a segment for existing files, without opening or validating them.
     pub(crate) fn existing(
         fs: &dyn Fs,
         dir: Arc<SegmentDir>,
@@ -137,7 +137,7 @@ impl Segment {
         self.base_offset
     }
 
-    /// Bytes that may be read.
+    /// Returns the number of readable bytes.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
@@ -146,13 +146,12 @@ impl Segment {
         self.files.path(suffix)
     }
 
-    /// The `.log` file, opened now if it was not. Whoever holds it may go on with it, whatever
-    /// becomes of the segment.
+    /// Returns the `.log` file, opening it if necessary. The handle stays valid even if the segment is deleted.
     pub(crate) fn file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, SegmentError> {
         self.open(fs).map_err(|error| self.io_error(error))
     }
 
-    /// As [`Segment::file`].
+    /// Like [`Segment::file`], but returns a plain I/O error.
     pub(crate) fn open(&self, fs: &dyn Fs) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.log.get() {
             return Ok(file);
@@ -161,8 +160,8 @@ impl Segment {
         Ok(self.files.open(&self.log, &open)?)
     }
 
-    /// Opens what readers need and keeps it for them: the files are about to lose their names,
-    /// and others may get these, while the segment is still in the log's row.
+    /// Keeps the `.log` file open and loads the indexes into memory. The segment then stays readable while its files
+    /// are renamed or replaced.
     pub(crate) fn pin(&self, fs: &dyn Fs) -> Result<(), SegmentError> {
         let open = || fs.open(&self.path(LOG_SUFFIX), OpenMode::ReadWrite);
         let failed = |error| self.io_error(error);
@@ -176,32 +175,32 @@ impl Segment {
         self.pin_aborted(fs)
     }
 
-    /// Opens nothing from now on: the files are about to lose their names, and the segment has
-    /// left the log's row. Whoever has a file open goes on with it.
+    /// Prevents the files from being reopened, before they are renamed or removed. The segment must already be out of
+    /// the log's segment list. Open handles stay valid.
     pub(crate) fn retire(&self) {
         self.files.retire();
         self.log.close();
     }
 
-    /// Whether somebody looks at the indexes, or makes them.
+    /// Returns whether the indexes are being read or built.
     #[cfg(test)]
     pub(crate) fn is_locked(&self) -> bool {
         self.indexes.try_write().is_none() || self.aborted.try_write().is_none()
     }
 
-    /// Whether the `.log` file is there, open or not. It comes with the first append.
+    /// Returns whether the `.log` file exists. The first append creates it.
     pub(crate) fn has_file(&self) -> bool {
         self.has_file.load(Ordering::Acquire)
     }
 
-    /// Makes the `.log` file of a new segment. Returns whether it was made.
+    /// Creates the `.log` file if it does not exist yet, and returns whether it did so.
     pub(crate) fn create_file(&self, fs: &dyn Fs) -> io::Result<bool> {
         if self.has_file() {
             return Ok(false);
         }
         self.files.open(&self.log, &|| {
             let file = fs.open(&self.path(LOG_SUFFIX), OpenMode::Create)?;
-            // A leftover of an earlier log under the same name must not shine through.
+            // Discard any contents left by an earlier log with the same name.
             end_at(&*file, self.size())?;
             Ok(file)
         })?;
@@ -209,10 +208,10 @@ impl Segment {
         Ok(true)
     }
 
-    /// Writes batches behind the others, together. Called by the log's one writer, after `create_file`.
+    /// Appends batches in one write. The caller holds the writer lock and has called `create_file`.
     ///
-    /// On an error the file is cut back; if that fails too, the error says so and what is behind
-    /// `size` is not known: the caller must not write here again.
+    /// After an error the file is truncated to its previous size. If that fails too (`rolled_back` is false), the bytes
+    /// after `size` are undefined and the caller must not write to the segment again.
     pub(crate) fn append(
         &self,
         fs: &dyn Fs,
@@ -239,22 +238,22 @@ impl Segment {
         Ok(())
     }
 
-    /// When the segment came into being, as far as this process knows.
+    /// Returns the segment's creation time, approximated by `now_ms` of the first call.
     pub(crate) fn created_ms(&self, now_ms: i64) -> i64 {
         *self.created_ms.get_or_init(|| now_ms)
     }
 
-    /// Makes the bytes durable that this process had written before the call.
+    /// Fsyncs the bytes that this process wrote before the call.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.log.sync()
     }
 
-    /// Makes all bytes of the file durable, also what an earlier process has written.
+    /// Fsyncs the whole file, including bytes that an earlier process wrote.
     pub(crate) fn sync_whole(&self, fs: &dyn Fs) -> io::Result<()> {
         self.open(fs)?.sync_data()
     }
 
-    /// Sets the number of bytes that may be read, after the file was cut to it.
+    /// Sets the number of readable bytes after the file was truncated.
     pub(crate) fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
     }
@@ -270,6 +269,6 @@ impl std::fmt::Display for Segment {
 #[derive(Debug)]
 pub(crate) struct WriteError {
     pub(crate) error: io::Error,
-    /// Whether the file ends where it did before.
+    /// Whether the file was truncated back to its previous size.
     pub(crate) cut_back: bool,
 }

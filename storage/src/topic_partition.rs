@@ -1,8 +1,7 @@
-//! The name of a partition, and how it is written as the name of its directory.
+//! Topic partitions and the names of their directories.
 //!
-//! Kafka names the directory of partition 3 of topic `orders` `orders-3`. Names with a further
-//! suffix after a dot (`orders-3.<uuid>-delete`) are directories in a transition and are not
-//! parsed here.
+//! As in Kafka, partition 3 of topic `orders` is stored in `orders-3`. Names with a further suffix, such as
+//! `orders-3.<uuid>-delete`, are not parsed here.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,13 +17,13 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
+    /// Creates a topic partition without validating the topic name.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }
 
-    /// Reads a partition's name from the name of its directory. `None` when it is not one:
-    /// no number after the last dash, an illegal topic name, or a number written otherwise than
-    /// Kafka writes it (`orders-03`).
+    /// Parses a partition directory name. Returns `None` if the topic name is illegal, or if the partition number is
+    /// missing or not canonical (`orders-03`).
     pub fn from_dir_name(name: &str) -> Option<Self> {
         let (topic, number) = name.rsplit_once('-')?;
         let partition: i32 = number.parse().ok()?;
@@ -32,7 +31,7 @@ impl TopicPartition {
         (canonical && is_legal_topic_name(topic)).then(|| Self::new(topic, partition))
     }
 
-    /// The name of this partition's directory: the same text as `Display`.
+    /// Returns the name of this partition's directory, which equals its `Display` form.
     pub fn dir_name(&self) -> String {
         self.to_string()
     }
@@ -44,8 +43,8 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// Kafka's rule for topic names: 1 to 249 of `[a-zA-Z0-9._-]`, and neither `.` nor `..`. What
-/// passes is safe as a part of a path.
+/// Returns whether `name` is a legal Kafka topic name: 1 to 249 characters of `[a-zA-Z0-9._-]`, other than `.` and
+/// `..`. A legal name is safe as a path component.
 pub fn is_legal_topic_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= TOPIC_NAME_BYTES_MAX

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// What a broker is started with. The data directory outlives the process, so that the same node can
-/// be started again after a kill.
+/// The configuration and directories of a test broker. They outlive the process, so that the node can be restarted.
 #[derive(Debug)]
 pub struct Node {
     directory: TempDir,
@@ -27,8 +26,7 @@ pub struct Barnabas {
 }
 
 impl Node {
-    /// A fresh node with an empty data directory. Consumers need not wait out the initial rebalance
-    /// delay; everything else is the default.
+    /// Creates a node with an empty data directory and default configs, except for no initial rebalance delay.
     #[must_use]
     pub fn new() -> Self {
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
@@ -53,63 +51,62 @@ impl Node {
         self
     }
 
-    /// Sets one `server.properties` key for the next start.
+    /// Sets one `server.properties` key for the next startup.
     pub fn set(&mut self, key: &str, value: &str) {
         self.properties.push((key.to_owned(), value.to_owned()));
     }
 
-    /// Keeps the logs below a directory of the caller's.
+    /// Stores the logs under `disk`.
     #[must_use]
     pub fn on(mut self, disk: &Path) -> Self {
         self.move_to(disk);
         self
     }
 
-    /// The same for a node that has not run yet.
+    /// Like `on`, for a node that has not been started yet.
     pub(crate) fn move_to(&mut self, disk: &Path) {
         self.data = disk.join("data");
     }
 
-    /// Serves at another address than one of the loopback interface.
+    /// Listens on `address` instead of the loopback interface.
     #[must_use]
     pub fn at(mut self, address: &str) -> Self {
         address.clone_into(&mut self.address);
         self
     }
 
-    /// Starts the broker by another program, such as a tracer, which must become it: the command
-    /// line of the broker follows these words.
+    /// Runs the broker under a wrapper such as a tracer, which must exec it. The broker's command line is appended.
     #[must_use]
     pub fn run_by(mut self, words: &[&str]) -> Self {
         self.runner = words.iter().map(ToString::to_string).collect();
         self
     }
 
-    /// Where the node keeps its logs.
+    /// Returns the log directory.
     #[must_use]
     pub fn data(&self) -> PathBuf {
         self.data.clone()
     }
 
-    /// A place for files of the test, beside the data.
+    /// Returns a directory for the test's own files.
     #[must_use]
     pub fn scratch(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The file that the broker reads. Each start writes it.
+    /// Returns the path of `server.properties`, which is rewritten on each startup.
     #[must_use]
     pub fn properties_file(&self) -> PathBuf {
         self.directory.path().join("server.properties")
     }
 
-    /// `127.0.0.1:port`
+    /// Returns the bootstrap address, by default `127.0.0.1:port`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.address.clone()
     }
 
-    /// Starts the broker and waits until it says that it serves.
+    /// Starts the broker and waits until it logs that it has started.
     #[must_use]
     pub fn start(&self) -> Barnabas {
         let broker = self.launch();
@@ -124,7 +121,7 @@ impl Node {
         self
     }
 
-    /// Starts the broker without waiting: for starts that are expected to fail.
+    /// Starts the broker without waiting, for startups that are expected to fail.
     #[must_use]
     pub fn launch(&self) -> Barnabas {
         let file = self.properties_file();
@@ -171,23 +168,23 @@ impl Default for Node {
 }
 
 impl Barnabas {
-    /// `127.0.0.1:port`
+    /// Returns the bootstrap address, by default `127.0.0.1:port`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.address.clone()
     }
 
-    /// The broker's process.
+    /// Returns the broker's process.
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
     }
 
-    /// SIGKILL.
+    /// Kills the broker with SIGKILL.
     pub fn kill(mut self) {
         self.process.kill();
     }
 
-    /// SIGTERM: a controlled shutdown that must end with exit code 0.
+    /// Sends SIGTERM and asserts that the controlled shutdown ends with exit code 0.
     pub fn stop(mut self) {
         let status = self.process.terminate();
         assert!(

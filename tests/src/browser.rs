@@ -1,4 +1,4 @@
-//! A headless Chromium, driven by its own protocol over a pipe.
+//! A headless Chromium, driven by the DevTools protocol over a pipe.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -14,7 +14,7 @@ use crate::process::PATIENCE;
 
 const PICTURE_BYTES_MAX: usize = 60_000;
 
-/// What scripts have at hand: waiting for what the page is about to show, and finding it by its text.
+/// JavaScript helpers for test scripts: waiting for an element, finding it by its text and typing into it.
 const HELPERS: &str = r#"
 const until = (look) => new Promise((resolve) => {
   const observer = new MutationObserver(() => again());
@@ -27,7 +27,7 @@ const having = (selector, text) => until(() => all(selector).find((one) => one.t
 const type = (field, text) => { field.value = text; for (const kind of ["input", "change"]) field.dispatchEvent(new Event(kind, { bubbles: true })); };
 "#;
 
-/// A browser with one tab. Dropping it ends it.
+/// A browser with one tab. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Browser {
     process: Child,
@@ -39,16 +39,16 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Shows a page.
+    /// Starts the browser and loads `address`.
     ///
     /// # Panics
-    /// When there is no Chromium (`CHROMIUM` says where, otherwise it is looked for), or it shows nothing.
+    /// If Chromium is not found in `CHROMIUM` or the `PATH`, or the page does not load.
     #[must_use]
     pub fn open(address: &str) -> Self {
         let profile = tempfile::tempdir().expect("the temporary directory is writable");
         let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
         let mut command = Command::new("sh");
-        // Its pipes are the descriptors 3 and 4.
+        // Chromium uses descriptors 3 and 4 for the pipe.
         command.args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#, &program]);
         command.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
         command.args(["--disable-background-networking", "--disable-component-update"]);
@@ -88,10 +88,10 @@ impl Browser {
         browser
     }
 
-    /// Runs the body of an asynchronous function in the page, and returns what it returns.
+    /// Runs `script` as the body of an async function in the page, and returns its result.
     ///
     /// # Panics
-    /// When it throws, or what it waits for does not come.
+    /// If the script throws or times out.
     pub fn run(&mut self, script: &str) -> Value {
         let expression = format!("(async () => {{ {HELPERS} {script} }})()");
         let parameters =
@@ -101,10 +101,10 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
-    /// Keeps what is shown as a picture of the documentation.
+    /// Saves a screenshot to `docs/pictures`.
     ///
     /// # Panics
-    /// When Chromium does not, or the picture is too large for a page that is to be read quickly.
+    /// If the screenshot fails, or is too large for the documentation.
     pub fn picture(&mut self, name: &str, height: u32) {
         let size =
             json!({ "width": 1100, "height": height, "deviceScaleFactor": 1, "mobile": false });

@@ -1,5 +1,5 @@
-//! Both cleaners without their brokers: Kafka's own (`tests/java/Clean.java`) and storage's, on
-//! directories and at times of the caller's choice.
+//! Runs Kafka's log cleaner (`tests/java/Clean.java`) and ours without a broker, on given directories and with a given
+//! clock.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +12,7 @@ use storage::{
 
 use crate::environment::{kafka_libs, workspace};
 
-/// A clock of the cleaner that stands still at a time in ms.
+/// A cleaner clock that is fixed at a time in ms.
 #[derive(Clone, Copy, Debug)]
 pub struct At(pub i64);
 
@@ -25,10 +25,10 @@ impl CleanerClock for At {
     }
 }
 
-/// The logs in a directory, each new one with `config`. No thread cleans them.
+/// Opens the logs in a directory with `config` as the default, and without cleaner threads.
 ///
 /// # Panics
-/// When they cannot be opened.
+/// If they cannot be opened.
 #[must_use]
 pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> {
     let dirs = DataDirsConfig {
@@ -38,21 +38,21 @@ pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> 
         cluster_id: None,
     };
     let dirs = DataDirs::open(&dirs, &RealFs).expect("a directory that can be opened");
-    // Topics without metadata would be refused at the second start.
+    // Without a metadata directory, the second startup would reject the existing topics.
     std::fs::create_dir_all(dir.join("__cluster_metadata-1")).expect("a directory");
     let settings = LogManagerConfig { default_log_config: config, ..LogManagerConfig::default() };
     let opened = LogManager::open(settings, dirs, Arc::new(RealFs), now_ms, &|_| ());
     Arc::new(opened.expect("logs that can be opened").0)
 }
 
-/// Tells a log that it is the only replica of its partition, as the metadata does it in a broker.
+/// Makes a log the leader and only replica of its partition, as a broker does from the metadata.
 pub fn lead_alone(log: &Arc<Log>, leader_epoch: i32) {
     log.become_leader(leader_epoch);
     log.set_committed(Committed::Alone);
 }
 
-/// The command that cleans with Kafka's cleaner. Its words on directories go before `--`, or line by
-/// line to its standard input.
+/// Returns the command that runs Kafka's cleaner. Its per-directory arguments are passed in `args`, or line by line on
+/// standard input.
 #[must_use]
 pub fn kafkas_cleaner(jvm: &[&str], words: &[String], settings: &[(&str, &str)]) -> Command {
     let mut command = Command::new("java");

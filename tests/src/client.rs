@@ -1,4 +1,4 @@
-//! A blocking client that speaks one request at a time, in any version, by our own codec.
+//! A blocking Kafka client that sends one request at a time, in any version, using our codec.
 
 use bytes::{Bytes, BytesMut};
 use protocol_codec::frame::encode_request;
@@ -15,16 +15,16 @@ use transport::Transport;
 
 mod transport;
 
-/// How long a broker may take to answer [`ask`].
+/// The connect and read timeout of [`call_once`].
 const ASK_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Asks a broker that may be dead, frozen or not ready: one request on a connection of its own.
-/// `None` when no answer comes.
+/// Sends one request on a new connection to a broker that may be dead, frozen or not ready. Returns `None` if there is
+/// no response.
 pub fn ask<R: Request>(bootstrap: &str, version: i16, request: &R) -> Option<R::Response> {
     ask_as(None, bootstrap, version, request)
 }
 
-/// The same of a secured listener, if there is an access.
+/// Like [`call_once`], with optional credentials for a secured listener.
 pub fn ask_as<R: Request>(
     access: Option<&Access>,
     bootstrap: &str,
@@ -46,18 +46,20 @@ pub struct Client {
 }
 
 impl Client {
+    /// Connects to a plaintext listener.
+    ///
     /// # Panics
-    /// When nobody listens.
+    /// If the connection fails.
     #[must_use]
     pub fn connect(bootstrap: &str) -> Self {
         let address = bootstrap.parse().expect("an address");
         Self::try_connect(&address, None, PATIENCE).expect("the broker listens")
     }
 
-    /// Gets in by a secured listener.
+    /// Connects and authenticates to a secured listener.
     ///
     /// # Panics
-    /// When nobody listens, or the client is not let in.
+    /// If the connection or the authentication fails.
     #[must_use]
     pub fn connect_as(access: &Access, bootstrap: &str) -> Self {
         let address = bootstrap.parse().expect("an address");
@@ -65,10 +67,10 @@ impl Client {
             .expect("failed to connect and authenticate")
     }
 
-    /// Connects as one who has this address of the machine.
+    /// Connects from this local source address.
     ///
     /// # Panics
-    /// When nobody listens.
+    /// If the connection fails.
     #[must_use]
     pub fn connect_from(source: Ipv4Addr, bootstrap: &str) -> Self {
         use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
@@ -98,7 +100,7 @@ impl Client {
         Ok(client)
     }
 
-    /// SASL PLAIN, in the newest versions.
+    /// Authenticates with SASL PLAIN, using the newest API versions.
     fn log_in(&mut self, login: &Login) -> io::Result<()> {
         assert_eq!(login.mechanism, "PLAIN", "the wire client supports only PLAIN");
         let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
@@ -115,20 +117,20 @@ impl Client {
         if answer.error_code == 0 { Ok(()) } else { Err(refused(format!("{answer:?}"))) }
     }
 
-    /// Sends its requests under another `client.id` from now on.
+    /// Sets the `client.id` of later requests.
     #[must_use]
     pub fn named(mut self, client_id: &str) -> Self {
         client_id.clone_into(&mut self.client_id);
         self
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for its response.
     pub fn send<R: Request>(&mut self, version: i16, request: &R) {
         self.send_altered(version, request, |_| {});
     }
 
-    /// Sends a request as `alter` leaves it: for what other clients send and our codec cannot. The
-    /// frame's length, its first four bytes, is corrected.
+    /// Sends a request after `alter` has modified its bytes, to imitate input that our codec cannot produce. The length
+    /// prefix is corrected afterwards.
     pub fn send_altered<R: Request>(
         &mut self,
         version: i16,
@@ -138,7 +140,7 @@ impl Client {
         self.try_send(version, request, alter).expect("the broker reads");
     }
 
-    /// The same to a broker that may be gone.
+    /// Like [`Client::send_altered`], for a broker that may be down.
     ///
     /// # Errors
     /// The connection is closed.
@@ -159,14 +161,14 @@ impl Client {
         self.stream.write_all(&frame)
     }
 
-    /// Sends a frame that holds nothing but these bytes.
+    /// Sends these bytes as one frame.
     pub fn send_bare(&mut self, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).expect("a small frame");
         let frame = [&length.to_be_bytes(), bytes].concat();
         self.stream.write_all(&frame).expect("the broker reads");
     }
 
-    /// Reads a frame as it is; `None` when the broker closed the connection.
+    /// Reads a raw frame. Returns `None` if the broker closed the connection.
     pub fn receive_bare(&mut self) -> Option<Vec<u8>> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
@@ -175,7 +177,7 @@ impl Client {
         Some(frame)
     }
 
-    /// Whether anything has come from the broker, or it has closed the connection.
+    /// Returns whether data has arrived or the broker has closed the connection.
     #[must_use]
     pub fn has_answer(&self) -> bool {
         let socket = self.stream.socket();
@@ -185,16 +187,16 @@ impl Client {
         has_answer
     }
 
-    /// Closes the sending side: no request follows, but answers may still come.
+    /// Shuts down the sending side. Responses can still be received.
     ///
     /// # Panics
-    /// When the broker has closed the connection.
+    /// If the broker has closed the connection.
     pub fn finish_sending(&self) {
         self.stream.socket().shutdown(Shutdown::Write).expect("the connection is open");
     }
 
-    /// Reads the next answer, which must be to a request of type `R`; `None` when the broker closed
-    /// the connection.
+    /// Reads the next response, which must be for a request of type `R`. Returns `None` if the broker closed the
+    /// connection.
     pub fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {
         let mut reader = Reader::new(Bytes::from(self.receive_bare()?));
         let _ = ResponseHeader::decode(&mut reader, R::KEY, version).expect("a response header");
@@ -204,17 +206,17 @@ impl Client {
         Some(response)
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     ///
     /// # Panics
-    /// When the broker closes the connection.
+    /// If the broker closes the connection.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
         let answer = self.receive::<R>(version);
         answer.unwrap_or_else(|| panic!("{} {version}: the broker closed the connection", R::NAME))
     }
 
-    /// Sends a request and reads its answer; `None` when the broker closes the connection.
+    /// Sends a request and reads its response. Returns `None` if the broker closes the connection.
     pub fn try_call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         self.send(version, request);
         self.receive::<R>(version)

@@ -1,4 +1,4 @@
-//! A wall clock of its own for one process, which can jump while it runs.
+//! A fake wall clock for one process, which can jump while the process runs.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -11,17 +11,17 @@ use tempfile::NamedTempFile;
 use crate::environment::{target, workspace};
 use crate::tool::output_of;
 
-/// By how many seconds the clock of a process is wrong.
+/// An adjustable offset for the wall clock of a process.
 #[derive(Debug)]
 pub struct Clock {
     shift: NamedTempFile,
 }
 
 impl Clock {
-    /// A clock that is right.
+    /// Creates a clock with no offset.
     ///
     /// # Panics
-    /// When there is no C compiler, which the broker needs too.
+    /// If the temporary file cannot be created.
     #[must_use]
     pub fn new() -> Self {
         let clock = Self { shift: NamedTempFile::new().expect("a temporary file") };
@@ -29,16 +29,16 @@ impl Clock {
         clock
     }
 
-    /// Makes the clock wrong by so many seconds from now on.
+    /// Sets the offset from the real time, in seconds.
     ///
     /// # Panics
-    /// When the temporary file cannot be written.
+    /// If the temporary file cannot be written.
     pub fn set(&self, seconds: i64) {
         let file: &File = self.shift.as_file();
         file.write_all_at(&seconds.to_ne_bytes(), 0).expect("a temporary file can be written");
     }
 
-    /// The program and its words by which a process gets this clock.
+    /// Returns the command prefix that runs a process with this clock.
     #[must_use]
     pub fn runner(&self) -> Vec<String> {
         let library = format!("LD_PRELOAD={}", library().display());
@@ -52,7 +52,7 @@ impl Default for Clock {
     }
 }
 
-/// Compiled once for each test run: a program that uses an older one keeps it.
+/// Compiles the preload library once per test run. It is replaced by a rename, so running processes keep the old one.
 fn library() -> &'static PathBuf {
     static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
     LIBRARY.get_or_init(|| {

@@ -1,8 +1,8 @@
-//! Three Barnabas nodes that form one cluster, each of which can be killed, frozen or wiped, and cut off
-//! from the others if they have a [`Network`].
+//! A cluster of three Barnabas nodes. Each can be killed, frozen or wiped, and partitioned from the others if the
+//! cluster has a [`Network`].
 //!
-//! What a test waits for, it asks the nodes themselves by Kafka's protocol. Nothing tells a client
-//! when a leader moves or a replica has caught up, so [`wait_until`] asks again.
+//! Tests observe the cluster through the Kafka protocol. Clients are not notified of leader or ISR changes, so
+//! [`wait_until`] polls.
 
 mod view;
 
@@ -24,16 +24,16 @@ pub const NODES: [i32; 3] = [1, 2, 3];
 /// The broker key that sets how long a stopping broker redirects its clients.
 pub const REDIRECT_KEY: &str = "barnabas.shutdown.redirect.ms";
 
-/// Between two questions of the same kind, so that asking is no load.
+/// Interval between polls, to keep their load low.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How much of each node's log a failed test prints.
 const LINES_PRINTED: usize = 80;
 
-/// Asks until there is an answer.
+/// Calls `poll` until it returns a value.
 ///
 /// # Panics
-/// When none comes in time; `what` says what was awaited.
+/// On timeout. `condition` describes the awaited state in the message.
 pub fn wait_until<T>(what: &str, mut answer: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -45,15 +45,15 @@ pub fn wait_until<T>(what: &str, mut answer: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// One node, and its process while it has one.
+/// A node, and its process while it runs.
 #[derive(Debug)]
 struct Member {
     node: Node,
-    /// Where the other nodes meet it.
+    /// The address of its controller listener.
     controller: String,
     clock: Clock,
     broker: Option<Barnabas>,
-    /// What its earlier processes said last.
+    /// The output of its previous process.
     said: String,
 }
 
@@ -62,20 +62,19 @@ struct Member {
 pub struct Cluster {
     members: Vec<Member>,
     network: Option<Network>,
-    /// How the harness gets in, where the nodes are secured.
+    /// The harness's credentials, if the nodes are secured.
     access: Option<Access>,
 }
 
 impl Cluster {
-    /// Three fresh nodes that do not run yet, with the configuration that people write for three
-    /// nodes and these keys besides.
+    /// Creates three stopped nodes with a typical three-node configuration plus `properties`.
     #[must_use]
     pub fn new(properties: &[(&str, &str)]) -> Self {
         Self::on(None, properties)
     }
 
-    /// The same on a network of its own, if there is one. In values, `{address}` is where a node serves
-    /// clients, `{quorum}` where it meets the others.
+    /// Like [`Cluster::new`], optionally on a separate network. In values, `{address}` stands for the node's client
+    /// address and `{quorum}` for its controller address.
     #[must_use]
     pub fn on(network: Option<Network>, properties: &[(&str, &str)]) -> Self {
         let address = |id: i32| {
@@ -103,14 +102,14 @@ impl Cluster {
         Self { members, network, access: None }
     }
 
-    /// Has the harness log in when it asks the nodes something.
+    /// Makes the harness authenticate its own requests with `access`.
     #[must_use]
     pub fn asked_by(mut self, access: Access) -> Self {
         self.access = Some(access);
         self
     }
 
-    /// Three fresh nodes that serve.
+    /// Creates and starts three nodes.
     #[must_use]
     pub fn start(properties: &[(&str, &str)]) -> Self {
         let mut cluster = Self::new(properties);
@@ -118,41 +117,41 @@ impl Cluster {
         cluster
     }
 
-    /// The addresses of all nodes, for clients.
+    /// Returns the client addresses of all nodes.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         NODES.map(|id| self.bootstrap_of(id)).join(",")
     }
 
-    /// The address of one node.
+    /// Returns the client address of one node.
     #[must_use]
     pub fn bootstrap_of(&self, id: i32) -> String {
         self.member(id).node.bootstrap()
     }
 
-    /// Where a node meets the others.
+    /// Returns the address of a node's controller listener.
     #[must_use]
     pub fn controller_of(&self, id: i32) -> &str {
         &self.member(id).controller
     }
 
-    /// Gives a node that never ran a disk of its own.
+    /// Puts the data of a node that has never run on its own disk.
     pub fn move_to(&mut self, id: i32, disk: &Path) {
         self.members[index(id)].node.move_to(disk);
     }
 
-    /// Sets one `server.properties` key of one node for its next start.
+    /// Sets a `server.properties` key for a node's next startup.
     pub fn configure(&mut self, id: i32, key: &str, value: &str) {
         self.members[index(id)].node.set(key, value);
     }
 
-    /// The wall clock of a node.
+    /// Returns the wall clock of a node.
     #[must_use]
     pub fn clock_of(&self, id: i32) -> &Clock {
         &self.member(id).clock
     }
 
-    /// The configuration of a node that was started once.
+    /// Returns the properties file of a node that has been started at least once.
     #[must_use]
     pub fn properties_of(&self, id: i32) -> PathBuf {
         self.member(id).node.properties_file()
@@ -162,7 +161,7 @@ impl Cluster {
         &self.members[index(id)]
     }
 
-    /// Starts all nodes that do not run, at once, and waits until they serve.
+    /// Starts all stopped nodes concurrently and waits until they are ready.
     pub fn start_all(&mut self) {
         let stopped: Vec<i32> =
             NODES.into_iter().filter(|id| self.member(*id).broker.is_none()).collect();
@@ -174,25 +173,25 @@ impl Cluster {
         }
     }
 
-    /// Starts a node without waiting: alone it may have to wait for others.
+    /// Starts a node without waiting, because it may need other nodes to become ready.
     ///
     /// # Panics
-    /// When it runs.
+    /// If the node is already running.
     pub fn launch(&mut self, id: i32) {
         let member = &mut self.members[index(id)];
         assert!(member.broker.is_none(), "node {id} is already running");
         member.broker = Some(member.node.launch());
     }
 
-    /// Waits until a launched node says that it serves.
+    /// Waits until a launched node logs that it has started.
     pub fn wait_until_serving(&mut self, id: i32) {
         let _ = self.broker(id).process().wait_for_line("Kafka Server started");
     }
 
-    /// The process of a running node.
+    /// Returns the process of a running node.
     ///
     /// # Panics
-    /// When the node does not run.
+    /// If the node is not running.
     pub fn broker(&mut self, id: i32) -> &mut Barnabas {
         let broker = self.members[index(id)].broker.as_mut();
         broker.unwrap_or_else(|| panic!("node {id} is not running"))
@@ -203,22 +202,22 @@ impl Cluster {
         self.members[index(id)].broker.take().expect("the node is running")
     }
 
-    /// SIGKILL.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, id: i32) {
         let mut broker = self.take(id);
         broker.process().kill();
         self.members[index(id)].said = broker.process().output();
     }
 
-    /// SIGTERM: a controlled shutdown that must succeed.
+    /// Stops a node with SIGTERM. The controlled shutdown must succeed.
     pub fn stop(&mut self, id: i32) {
         self.stop_together(&[id]);
     }
 
-    /// The same for several nodes at once, as when the machine goes down.
+    /// Stops several nodes at once, as when their machine shuts down.
     ///
     /// # Panics
-    /// When one does not end well.
+    /// If a node exits with an error.
     pub fn stop_together(&mut self, ids: &[i32]) {
         for id in ids {
             self.broker(*id).process().signal(Signal::TERM);
@@ -239,20 +238,20 @@ impl Cluster {
         assert!(status.success(), "the controlled shutdown of node {id} ended with {status}");
     }
 
-    /// SIGSTOP: the node holds its connections and answers nothing.
+    /// Freezes a node with SIGSTOP. Its connections stay open, but it does not respond.
     pub fn freeze(&mut self, id: i32) {
         self.broker(id).process().signal(Signal::STOP);
     }
 
-    /// SIGCONT.
+    /// Resumes a frozen node with SIGCONT.
     pub fn thaw(&mut self, id: i32) {
         self.broker(id).process().signal(Signal::CONT);
     }
 
-    /// Takes everything from a node that does not run: its next start finds an empty directory.
+    /// Deletes the data directory of a stopped node.
     ///
     /// # Panics
-    /// When the node runs.
+    /// If the node is running.
     pub fn wipe(&mut self, id: i32) {
         let member = self.member(id);
         assert!(member.broker.is_none(), "node {id} is running");
@@ -271,29 +270,29 @@ impl Cluster {
         self.member(id).node.scratch()
     }
 
-    /// Whether a node has a folder for the log of this partition.
+    /// Returns whether a node has a directory for this partition.
     #[must_use]
     pub fn has_log(&self, id: i32, topic: &str, partition: i32) -> bool {
         self.member(id).node.data().join(format!("{topic}-{partition}")).exists()
     }
 
-    /// The links between the nodes.
+    /// Returns the network between the nodes.
     ///
     /// # Panics
-    /// When they have no network of their own.
+    /// If the cluster was created without one.
     #[must_use]
     pub fn network(&self) -> &Network {
         self.network.as_ref().expect("the cluster has no network")
     }
 
-    /// The nodes that have a process.
+    /// Returns the IDs of the running nodes.
     pub fn running(&self) -> impl Iterator<Item = i32> {
         NODES.into_iter().filter(|id| self.member(*id).broker.is_some())
     }
 }
 
 impl Drop for Cluster {
-    /// A failed test says what its nodes said.
+    /// Prints the end of each node's log if the test has failed.
     #[allow(clippy::print_stderr, reason = "the test harness shows it with the failure")]
     fn drop(&mut self) {
         if !std::thread::panicking() {
@@ -310,13 +309,13 @@ impl Drop for Cluster {
     }
 }
 
-/// The rack of a node: each has its own.
+/// Returns the rack of a node. Each node has its own.
 #[must_use]
 pub fn rack(id: i32) -> String {
     format!("rack-{id}")
 }
 
-/// A node with the configuration that people write for one of three, which meet at these addresses.
+/// Applies a typical configuration for one of three nodes with these controller addresses.
 #[must_use]
 pub fn configured(node: Node, id: i32, controllers: &[String; 3]) -> Node {
     let listeners =

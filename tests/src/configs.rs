@@ -1,4 +1,4 @@
-//! Configs of topics, brokers and the rest, set as `kafka-configs.sh` sets them.
+//! Sets dynamic configs with IncrementalAlterConfigs, as `kafka-configs.sh` does.
 
 use protocol_codec::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, Request,
@@ -27,6 +27,7 @@ pub fn set(client: &mut Client, (resource_type, name): (i8, &str), configs: &[(&
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
 }
 
+/// Sets a cluster-wide default broker config.
 pub fn set_for_all_brokers(client: &mut Client, key: &str, value: &str) {
     set(client, (BROKER, ""), &[(key, value)]);
 }

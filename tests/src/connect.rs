@@ -1,4 +1,4 @@
-//! A worker of Kafka Connect whose source connectors write exactly once, and its REST interface.
+//! A Kafka Connect worker with exactly-once source connectors, and its REST API.
 
 use std::fs::OpenOptions;
 use std::io::{Read, Write};
@@ -13,7 +13,7 @@ use crate::java::{jvm, temporary_files_in};
 use crate::ports::free_port;
 use crate::process::Process;
 
-/// Everything that a distributed worker must be told; it takes over at once from one that is gone.
+/// The config of a distributed worker that takes over immediately from a dead one.
 const PROPERTIES: &str = "group.id=connect\n\
 exactly.once.source.support=enabled\n\
 config.storage.topic=connect-configs\n\
@@ -28,7 +28,7 @@ plugin.discovery=only_scan\n\
 session.timeout.ms=6000\n\
 scheduled.rebalance.max.delay.ms=0\n";
 
-/// A worker that may be killed and started again, and a file that its connector copies to a topic.
+/// A worker that can be killed and restarted, with a file that its connector copies to a topic.
 #[derive(Debug)]
 pub struct Connect {
     directory: PathBuf,
@@ -36,10 +36,10 @@ pub struct Connect {
 }
 
 impl Connect {
-    /// Its files lie in `directory`.
+    /// Writes the worker's config to `directory`.
     ///
     /// # Panics
-    /// When they cannot be written.
+    /// If it cannot be written.
     #[must_use]
     pub fn new(bootstrap: &str, directory: &Path) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
@@ -62,10 +62,10 @@ impl Connect {
         self.directory.join("lines")
     }
 
-    /// Appends these numbers to the file, one a line.
+    /// Appends these numbers to the source file, one per line.
     ///
     /// # Panics
-    /// When it cannot be written.
+    /// If the file cannot be written.
     pub fn append(&self, numbers: Range<usize>) {
         let lines: String = numbers.map(|number| format!("{number}\n")).collect();
         let file = OpenOptions::new().create(true).append(true).open(self.file());
@@ -73,7 +73,7 @@ impl Connect {
             .expect("failed to append to the file");
     }
 
-    /// Has the file copied to a topic, as soon as the worker serves.
+    /// Creates a connector that copies the file to a topic, once the worker is ready.
     ///
     /// The connector commits at the interval of its transaction timeout, as it does by default, so a transaction
     /// that begins right after the previous one is committed late.

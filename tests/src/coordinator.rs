@@ -1,4 +1,4 @@
-//! Coordinators that are not ready yet: what clients do about it is to ask again.
+//! Retry helpers for coordinators that are not ready yet.
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ pub const OF_GROUP: i8 = 0;
 pub const OF_TRANSACTION: i8 = 1;
 pub const OF_SHARE: i8 = 2;
 
-/// Asks until there is an answer. A broker has no event to wait for here, only the next answer.
+/// Calls `attempt` until it returns a value, or returns `None` on timeout. There is no event to wait for instead.
 pub fn eventually<T>(mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
@@ -25,8 +25,8 @@ pub fn eventually<T>(mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     None
 }
 
-/// Whether clients ask again: the coordinator loads, or a transaction is decided and not all of its
-/// partitions know.
+/// Returns whether clients retry after this error: the coordinator is loading, or a transaction's markers are still
+/// being written.
 #[must_use]
 pub fn is_passing(code: i16) -> bool {
     let passing = [
@@ -34,26 +34,25 @@ pub fn is_passing(code: i16) -> bool {
         ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::CoordinatorNotAvailable,
         ErrorCode::NotCoordinator,
-        // What a leader that cannot ask the coordinator tells older producers.
+        // A leader returns this to older producers when it cannot reach the coordinator.
         ErrorCode::NotEnoughReplicas,
     ];
     passing.iter().any(|passing| passing.code() == code)
 }
 
-/// The answer that a client acts on in the end.
+/// Retries while the error code is transient, and returns the final code.
 ///
 /// # Panics
-/// When there is none.
+/// On timeout.
 pub fn settled(mut ask: impl FnMut() -> i16) -> i16 {
     eventually(|| Some(ask()).filter(|code| !is_passing(*code)))
         .expect("timed out retrying a transient error")
 }
 
-/// Waits until somebody coordinates a group or a transactional id. The first question makes the internal
-/// topic.
+/// Waits until a group or transactional ID has a coordinator. The first request creates the internal topic.
 ///
 /// # Panics
-/// When nobody ever does.
+/// On timeout.
 pub fn wait_for_coordinator(client: &mut Client, key_type: i8, key: &str) {
     let coordinator_keys = vec![key.into()];
     let find = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };

@@ -1,4 +1,4 @@
-//! `tests/java/Copier.java`: copies a topic to another one, exactly once, with Kafka's Java client.
+//! Runs `tests/java/Copier.java`, which copies one topic to another exactly once with Kafka's Java client.
 
 use std::process::Command;
 
@@ -13,16 +13,16 @@ fn copier(arguments: &[&str]) -> Command {
     copier
 }
 
-/// Starts copying "in" to "out", until so many records are committed, as a member of a group by this protocol.
+/// Starts copying "in" to "out" with this group protocol, until `count` records are committed.
 #[must_use]
 pub fn copy(bootstrap: &str, count: usize, protocol: &str) -> Process {
     Process::start("copier", &mut copier(&["copy", bootstrap, &count.to_string(), protocol]))
 }
 
-/// The committed records of "out".
+/// Returns the committed records of "out".
 ///
 /// # Panics
-/// When they cannot be read.
+/// If they cannot be read.
 #[must_use]
 pub fn copied(bootstrap: &str) -> Vec<String> {
     let told = output_of(&mut copier(&["tell", bootstrap]), "").ok();

@@ -1,8 +1,8 @@
-//! A disk of its own for one node: an ext4 file system in a file, on a loop device.
+//! A dedicated disk for one node: an ext4 file system in a file, on a loop device.
 //!
-//! Its power can be cut. The file system stops at once, by its own shutdown call without a flush of
-//! its journal (`EXT4_IOC_SHUTDOWN`): what has not reached the device is gone, data and names, and
-//! the next mount replays the journal as after a real loss of power. Needs root and loop devices.
+//! It can simulate a power failure. `EXT4_IOC_SHUTDOWN` stops the file system without flushing its journal, so data and
+//! directory entries that have not reached the device are lost. The next mount replays the journal, as after a real
+//! power failure. This needs root and loop devices.
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -13,9 +13,8 @@ use tempfile::TempDir;
 
 use crate::process::{PATIENCE, Process};
 
-/// `_IOR('X', 125, __u32)` with `EXT4_GOING_FLAGS_NOLOGFLUSH`; the tests crate has no unsafe code,
-/// so the call is made by the Python that it needs anyway.
-/// Never on what lies below a mount point without its mount: that would be the machine's own disk.
+/// Calls `_IOR('X', 125, __u32)` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. It uses Python, because this crate has no unsafe
+/// code. The `ismount` check keeps it from shutting down the machine's own disk if the mount is missing.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys\n\
 assert os.path.ismount(sys.argv[1]), 'no disk of its own'\n\
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
@@ -46,10 +45,10 @@ pub struct LoopDisk {
 }
 
 impl LoopDisk {
-    /// An empty disk of this many MiB; `None`, and said why, where this machine cannot have one.
+    /// Creates an empty disk of this many MiB. Prints the reason and returns `None` if this machine cannot provide one.
     ///
     /// # Panics
-    /// As root on a machine with loop devices, when the disk cannot be made all the same.
+    /// If creation fails despite root and loop devices.
     #[must_use]
     pub fn new(mebibytes: u64) -> Option<Self> {
         if !rustix::process::geteuid().is_root() || !Path::new("/dev/loop-control").exists() {
@@ -68,13 +67,13 @@ impl LoopDisk {
         Some(disk)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         self.directory.path().join("mounted")
     }
 
-    /// Cuts the power. What still runs on the disk gets I/O errors from here on.
+    /// Simulates a power failure. Processes that still use the disk get I/O errors.
     pub fn cut_power(&self) {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(self.path()));
     }
@@ -88,13 +87,13 @@ impl LoopDisk {
         frozen
     }
 
-    /// Brings the disk back after its power was cut. Whoever used it must have ended.
+    /// Remounts the disk after a power failure. All processes that used it must have exited.
     ///
-    /// A container that starts elsewhere holds a copy of every mount for a moment. A new mount joins
-    /// that one, and the file system in it stays without power: it is undone and made again.
+    /// An unrelated container that is starting briefly holds a copy of every mount. A new mount then shares the file
+    /// system that was shut down, so the remount is retried.
     ///
     /// # Panics
-    /// When the old mount is still held after a minute.
+    /// If the old mount is still held after a minute.
     pub fn restore_power(&self) {
         let deadline = Instant::now() + PATIENCE;
         run(Command::new("umount").arg(self.path()));
@@ -107,15 +106,15 @@ impl LoopDisk {
         }
     }
 
-    /// Whether it can be written: asking the loop devices who uses them once missed one.
+    /// Returns whether the disk is writable. Querying the loop devices' users instead proved unreliable.
     fn has_power(&self) -> bool {
         tempfile::tempfile_in(self.path()).is_ok()
     }
 
-    /// Takes all the room that is left, until the file it returns is removed.
+    /// Fills the disk. Removing the returned file frees the space again.
     ///
     /// # Panics
-    /// When the disk fails in another way than by being full.
+    /// On any error other than a full disk.
     #[must_use]
     pub fn fill(&self) -> PathBuf {
         let path = self.path().join("filler");
@@ -142,7 +141,7 @@ impl LoopDisk {
 
 impl Drop for LoopDisk {
     fn drop(&mut self) {
-        // Lazily: a test that fails may leave a process on it for a moment.
+        // Unmount lazily, because a failing test may briefly leave a process on the disk.
         drop(Command::new("umount").arg("--lazy").arg(self.path()).status());
     }
 }

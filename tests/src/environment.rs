@@ -1,23 +1,23 @@
-//! Where the things under test lie: the target directory, the broker's binary, Kafka's jars.
+//! Paths of the target directory, the broker binary and Kafka's jars.
 //!
-//! A missing piece ends the test with a sentence that says what to run, it is never skipped: a test
-//! that did not run must not look like one that passed.
+//! A missing prerequisite fails the test with a message that names the command to run. The test is not skipped, so that
+//! it cannot appear to have passed.
 
 use std::path::{Path, PathBuf};
 
-/// The workspace's root.
+/// Returns the workspace root.
 #[must_use]
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests crate lies in the workspace")
 }
 
-/// Cargo's target directory.
+/// Returns Cargo's target directory.
 #[must_use]
 pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
 }
 
-/// The broker's binary: `BARNABAS_BIN`, or the one built with the same profile as this test.
+/// Returns the broker binary: `BARNABAS_BIN`, or the one built with the same profile as this test.
 #[must_use]
 pub fn barnabas_binary() -> PathBuf {
     let path = std::env::var_os("BARNABAS_BIN").map_or_else(beside_this_test, PathBuf::from);
@@ -35,19 +35,19 @@ fn beside_this_test() -> PathBuf {
     profile.expect("a test binary lies below its profile's directory").join("barnabas")
 }
 
-/// Class path of Kafka's broker 4.4.0 (message classes, storage, the broker itself).
+/// Returns the class path of the Kafka 4.4.0 broker, including its message and storage classes.
 #[must_use]
 pub fn kafka_libs() -> String {
     class_path("libs")
 }
 
-/// Class path of Kafka's command line tools.
+/// Returns the class path of Kafka's command line tools.
 #[must_use]
 pub fn kafka_tools() -> String {
     class_path("tools")
 }
 
-/// Class path of Apache Flink with its connector for Kafka.
+/// Returns the class path of Apache Flink with its Kafka connector.
 #[must_use]
 pub fn flink() -> String {
     class_path("flink")
@@ -63,8 +63,7 @@ fn class_path(set: &str) -> String {
     format!("{}/*", dir.display())
 }
 
-/// How often a test repeats what it does: `short` times in `./test`, `long` times when the variable
-/// `BARNABAS_LONG` is set.
+/// Returns the number of test iterations: `long` if `BARNABAS_LONG` is set, and otherwise `short`.
 #[must_use]
 pub fn rounds(short: usize, long: usize) -> usize {
     if std::env::var_os("BARNABAS_LONG").is_some() { long } else { short }

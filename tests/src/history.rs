@@ -1,10 +1,13 @@
-//! What clients were told while a cluster was hurt, and whether all of it can be true.
+//! A consistency checker for the histories that clients record during fault injection.
 //!
-//! Each client writes down what it was told, in that order. Afterwards the partitions are read once
-//! more from their beginning, and [`contradictions`] compares: nothing acknowledged is lost, doubled
-//! or moved; consumers saw everything, in order, and nothing that was taken back; what a group has
-//! committed never goes back; of a transaction there is everything or nothing. [`contradictions_of_copy`]
-//! does the same for a topic that was copied in transactions, together with the offsets of its copier.
+//! Each client records its observations in order. Afterwards the partitions are read from the start, and
+//! [`find_anomalies`] checks that:
+//! - no acknowledged record is lost, duplicated or moved;
+//! - consumers saw every record in order, and none that later disappeared;
+//! - committed offsets never go back;
+//! - transactions are atomic.
+//!
+//! [`find_copy_anomalies`] checks a topic that was copied transactionally together with the copier's offsets.
 
 pub mod clients;
 #[cfg(test)]
@@ -13,7 +16,7 @@ mod transactions;
 
 use std::collections::{BTreeMap, HashMap};
 
-/// One record: who produced it, and as its how-manieth.
+/// Identifies a record by its producer and its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Value {
     pub producer: u32,
@@ -23,55 +26,54 @@ pub struct Value {
 /// A record and its partition.
 pub type Sent = (i32, Value);
 
-/// What a client was told.
+/// An event that a client observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// To a producer: the record is safe, at this offset. In a transaction that is so once it is
-    /// committed.
+    /// A producer's record was acknowledged at this offset. In a transaction, this counts only after the commit.
     Acknowledged { partition: i32, offset: i64, value: Value },
-    /// To a consumer that began at the beginning and never seeks.
+    /// A consumer that started at the beginning and never seeks received this record.
     Read { partition: i32, offset: i64, value: Value },
-    /// To a member of a group: the group stands here.
+    /// A group member saw this committed offset.
     Committed { partition: i32, offset: i64 },
-    /// To a producer: the transaction with these records is aborted. Or it was never asked to commit.
+    /// The transaction with these records was aborted, or its commit was never requested.
     Aborted(Vec<Sent>),
-    /// Nothing, after a producer had asked to commit these records.
+    /// The commit of these records was requested, but its outcome is unknown.
     Undecided(Vec<Sent>),
 }
 
-/// The committed records of each partition by their offsets, as they are when all is over.
+/// The final committed records of each partition, by offset.
 pub type Logs = BTreeMap<i32, BTreeMap<i64, Value>>;
 
-/// Two things of which one must be wrong.
+/// A violation of the consistency guarantees.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Contradiction {
-    /// An acknowledged record is not there.
+    /// An acknowledged record is missing.
     Lost { partition: i32, offset: i64, value: Value },
-    /// An acknowledged record is there, at another offset.
+    /// An acknowledged record is at a different offset.
     Moved { partition: i32, offset: i64, value: Value, found: i64 },
-    /// A record is there twice.
+    /// A record appears twice.
     Doubled { partition: i32, value: Value, offsets: [i64; 2] },
     /// A producer's records are not in the order in which it sent them.
     Disordered { partition: i32, offset: i64, before: Value, value: Value },
-    /// A consumer was given what is not there.
+    /// A consumer received a record that is not in the final log.
     TakenBack { partition: i32, offset: i64, value: Value },
-    /// A consumer went past a record that is there.
+    /// A consumer skipped a record.
     Unseen { partition: i32, offset: i64, value: Value },
-    /// A consumer was given an offset again.
+    /// A consumer received an offset again.
     ReadAgain { partition: i32, offset: i64, after: i64 },
-    /// A group stands before a place where it already stood.
+    /// A group's committed offset decreased.
     CommitWentBack { partition: i32, offset: i64, after: i64 },
-    /// A record of an aborted transaction is there.
+    /// A record of an aborted transaction is visible.
     NotAborted { partition: i32, value: Value },
-    /// Of one transaction the first record is there, and the second is not.
+    /// One record of a transaction is visible and another is missing.
     Torn { there: Sent, missing: Sent },
-    /// The copier has committed that it copied this record, and it is not in the copy.
+    /// The copier committed this record's offset, but the record is not in the copy.
     NotCopied { partition: i32, value: Value },
-    /// The copy has a record that was never there to be copied.
+    /// The copy has a record that is not in the source.
     CopiedFromNowhere { partition: i32, value: Value },
 }
 
-/// Everything in these notes, one list a client, that cannot be true together with the logs.
+/// Returns all anomalies between the clients' observations, one list per client, and the final logs.
 #[must_use]
 pub fn contradictions(clients: &[Vec<Told>], logs: &Logs) -> Vec<Contradiction> {
     let mut found = Vec::new();
@@ -87,7 +89,7 @@ pub fn contradictions(clients: &[Vec<Told>], logs: &Logs) -> Vec<Contradiction> 
     found
 }
 
-/// Everything that is wrong with a finished copy: it has each record once, in its producer's order.
+/// Returns all anomalies of a finished copy, which must have each record once and in its producer's order.
 #[must_use]
 pub fn contradictions_of_copy(logs: &Logs, copy: &Logs) -> Vec<Contradiction> {
     let mut found = Vec::new();
@@ -115,7 +117,7 @@ pub fn contradictions_of_copy(logs: &Logs, copy: &Logs) -> Vec<Contradiction> {
     found
 }
 
-/// What a log says against itself. Notes where each value lies first.
+/// Checks a log for duplicates and reordering, and records each value's first offset in `offsets`.
 fn check_log(
     partition: i32,
     log: &BTreeMap<i64, Value>,
@@ -136,13 +138,13 @@ fn check_log(
     }
 }
 
-/// How far the notes of one client have been followed.
+/// The state of checking one client's observations.
 struct Client<'a> {
     logs: &'a Logs,
     places: &'a HashMap<Sent, i64>,
-    /// The newest offset that it read of each partition.
+    /// The last offset read from each partition.
     read: HashMap<i32, i64>,
-    /// Where its group stood.
+    /// The last committed offset seen for each partition.
     stood: HashMap<i32, i64>,
 }
 
@@ -152,7 +154,7 @@ impl Client<'_> {
             Told::Acknowledged { partition, offset, value } => {
                 match self.places.get(&(partition, value)) {
                     None => vec![Contradiction::Lost { partition, offset, value }],
-                    // A client that was told "you have sent this before" knows no offset.
+                    // The acknowledgement of a duplicate has no offset.
                     Some(&found) if offset >= 0 && found != offset => {
                         vec![Contradiction::Moved { partition, offset, value, found }]
                     }

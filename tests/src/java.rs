@@ -1,4 +1,4 @@
-//! How the tests run Java programs.
+//! Runs Java programs for the tests.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,28 +6,28 @@ use std::process::Command;
 use crate::environment::{target, workspace};
 use crate::tool::output_of;
 
-/// What `java` is told before the program: a quick compiler, a small heap and the small collector halve
-/// the cost of those that do not live long, and so do the classes that `fetch-jars` has prepared. Only warnings are logged, on standard error.
+/// Returns the JVM options for a short-lived program. The C1 compiler, a small heap and the serial collector halve its
+/// cost, as does the class archive from `fetch-jars`. Only warnings are logged, to standard error.
 #[must_use]
 pub fn jvm(class_path: &str) -> Vec<String> {
     let log4j = workspace().join("tests/java/log4j2-tools.properties");
     let small = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"].map(str::to_owned);
     let log4j = format!("-Dlog4j2.configurationFile={}", log4j.display());
-    // What does not fit is passed over, without a word on standard output.
+    // An incompatible archive is ignored without printing to standard output.
     let classes = format!("-XX:SharedArchiveFile={}", target().join("kafka-tools.jsa").display());
     let rest =
         [classes, "-Xlog:disable".to_owned(), log4j, "-cp".to_owned(), class_path.to_owned()];
     small.into_iter().chain(rest).collect()
 }
 
-/// Has a program that may be killed keep its temporary files in a directory that goes with the test: the
-/// libraries that RocksDB and Flink unpack have 15 and 21 MB.
+/// Returns the option that puts a program's temporary files in the test's directory, so that they are removed even if
+/// it is killed. RocksDB and Flink unpack libraries of 15 and 21 MB.
 #[must_use]
 pub fn temporary_files_in(directory: &Path) -> String {
     format!("-Djava.io.tmpdir={}", directory.display())
 }
 
-/// A program of `tests/java`, which is compiled as it starts.
+/// Returns the command that runs a source file from `tests/java`.
 #[must_use]
 pub fn java(class_path: &str, program: &str) -> Command {
     let mut java = Command::new("java");
@@ -35,11 +35,11 @@ pub fn java(class_path: &str, program: &str) -> Command {
     java
 }
 
-/// The same for a program that is started often, or has to find itself on its class path: compiled into
-/// `directory`, where its main class has its name.
+/// Like [`java`], but compiles the program into `directory` first. Use it for programs that start often or must be on
+/// their own class path. The main class must be named `program`.
 ///
 /// # Panics
-/// When it does not compile.
+/// If compilation fails.
 #[must_use]
 pub fn compiled(class_path: &str, program: &str, directory: &Path) -> Command {
     let source = workspace().join("tests/java").join(format!("{program}.java"));

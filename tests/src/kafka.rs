@@ -1,4 +1,4 @@
-//! A real Apache Kafka 4.4.0, to compare with.
+//! Runs Apache Kafka 4.4.0 for comparison.
 
 mod three;
 
@@ -21,7 +21,7 @@ pub struct Kafka {
     port: u16,
 }
 
-/// An Apache Kafka that does not run, with its data.
+/// A stopped Apache Kafka, with its data.
 #[derive(Debug)]
 pub struct StoppedKafka {
     directory: TempDir,
@@ -33,42 +33,42 @@ const LOG4J: &str = "status=ERROR\nrootLogger.level=INFO\nrootLogger.appenderRef
 appender.out.type=Console\nappender.out.name=out\nappender.out.layout.type=PatternLayout\n\
 appender.out.layout.pattern=%d %p %m%n\n";
 
-/// The shell holds the broker and kills it when this test process closes its end of the pipe,
-/// however the test ends. A line asks it to stop the broker cleanly.
+/// A wrapper script that kills the broker when its standard input closes, however the test ends. A line of input stops
+/// the broker cleanly.
 const GUARD: &str =
     r#""$@" & pid=$!; if read -r _; then kill $pid; else kill -9 $pid; fi; wait $pid"#;
 
-/// Barnabas does not finalize this feature yet; with it Kafka moves min.insync.replicas.
+/// Disables ELR, which Barnabas does not finalize yet. With ELR, Kafka moves `min.insync.replicas` to the cluster
+/// level.
 const ELR_OFF: &[&str] = &["eligible.leader.replicas.version=0"];
 
-/// The cluster that every directory is formatted for.
+/// The cluster ID that every directory is formatted with.
 pub const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// A quick compiler and a small heap.
+/// JVM options for a fast start and a small heap.
 const SMALL: &[&str] = &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// The heap and compilers of `kafka-server-start.sh`.
 const PRODUCTION: &[&str] = &["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
 
 impl Kafka {
-    /// Formats a directory, starts a small broker (quick compiler, small heap) and waits until it
-    /// serves.
+    /// Formats a directory, starts a broker with a small JVM and waits until it is ready.
     ///
     /// # Panics
-    /// When Kafka cannot be formatted or started.
+    /// If Kafka cannot be formatted or started.
     #[must_use]
     pub fn start(properties: &[(&str, &str)]) -> Self {
         Self::launch(SMALL, ELR_OFF, properties, |_| ())
     }
 
-    /// The same with all features, as users format their directories.
+    /// Like [`Kafka::start`], with Kafka's default features.
     #[must_use]
     pub fn start_with_all_features(properties: &[(&str, &str)]) -> Self {
         Self::launch(SMALL, &[], properties, |_| ())
     }
 
-    /// The same with the heap and compilers of `kafka-server-start.sh`; `started` gets the seconds
-    /// from the broker's start to its ready line, formatting not included.
+    /// Like [`Kafka::start`], with the JVM options of `kafka-server-start.sh`. `started` receives the startup time in
+    /// seconds, excluding formatting.
     #[must_use]
     pub fn start_like_production(properties: &[(&str, &str)], started: impl FnOnce(f64)) -> Self {
         Self::launch(PRODUCTION, ELR_OFF, properties, started)
@@ -87,16 +87,16 @@ impl Kafka {
         Self { process, directory, port }
     }
 
-    /// Where its files lie.
+    /// Returns its working directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// SIGTERM: a controlled shutdown.
+    /// Stops the broker with SIGTERM.
     ///
     /// # Panics
-    /// When it does not end in time.
+    /// If it does not exit in time.
     #[must_use]
     pub fn stop(mut self) -> StoppedKafka {
         self.process.tell("stop");
@@ -104,7 +104,7 @@ impl Kafka {
         StoppedKafka { directory: self.directory, port: self.port }
     }
 
-    /// SIGKILL.
+    /// Kills the broker with SIGKILL.
     #[must_use]
     pub fn kill(mut self) -> StoppedKafka {
         // The guard kills the broker when its input ends.
@@ -112,25 +112,25 @@ impl Kafka {
         StoppedKafka { directory: self.directory, port: self.port }
     }
 
-    /// The process id of the shell that guards the broker.
+    /// Returns the process ID of the wrapper shell.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.pid()
     }
 
-    /// `127.0.0.1:port`
+    /// Returns `127.0.0.1:port`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 }
 
-/// The words of `kafka-storage.sh format` that set these features.
+/// Returns the `kafka-storage.sh format` arguments that set these features.
 fn features(levels: &'static [&'static str]) -> Vec<&'static str> {
     levels.iter().flat_map(|level| ["--feature", level]).collect()
 }
 
-/// Formats new directories with these words of `kafka-storage.sh format`.
+/// Formats a new directory with these extra `kafka-storage.sh format` arguments.
 fn format(jvm: &[&str], words: &[&str], properties: &[(&str, &str)]) -> StoppedKafka {
     let directory = tempfile::tempdir().expect("the temporary directory is writable");
     let port = free_port();
@@ -150,26 +150,26 @@ fn format(jvm: &[&str], words: &[&str], properties: &[(&str, &str)]) -> StoppedK
 }
 
 impl StoppedKafka {
-    /// One that was formatted with these words of `kafka-storage.sh format` and has never run.
+    /// Formats a new directory with these extra `kafka-storage.sh format` arguments, without starting a broker.
     ///
     /// # Panics
-    /// When Kafka's tool refuses them.
+    /// If the tool rejects them.
     #[must_use]
     pub fn formatted(words: &[&str], properties: &[(&str, &str)]) -> Self {
         format(SMALL, words, properties)
     }
 
-    /// Starts it again.
+    /// Starts the broker.
     #[must_use]
     pub fn start(self) -> Kafka {
         let process = run(&self.directory, SMALL);
         Kafka { process, directory: self.directory, port: self.port }
     }
 
-    /// Another one with a copy of the data, and with ports of its own.
+    /// Copies the data to a new stopped broker with its own ports.
     ///
     /// # Panics
-    /// When the copy cannot be made.
+    /// If the copy fails.
     #[must_use]
     pub fn copy(&self) -> Self {
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
@@ -192,20 +192,20 @@ impl StoppedKafka {
         Self { directory, port }
     }
 
-    /// Where its files lie: `server.properties`, and `data` unless `log.dirs` says otherwise.
+    /// Returns the directory with `server.properties` and, unless `log.dirs` is overridden, `data`.
     #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// `127.0.0.1:port`, where it served.
+    /// Returns its client address, `127.0.0.1:port`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 }
 
-/// Starts the broker and waits until it serves.
+/// Starts the broker and waits until it is ready.
 fn run(directory: &TempDir, jvm: &[&str]) -> Process {
     let broker = java(directory, jvm);
     let mut command = Command::new("sh");
@@ -216,8 +216,8 @@ fn run(directory: &TempDir, jvm: &[&str]) -> Process {
     process
 }
 
-/// Writes `server.properties` and the logging configuration; returns the former's path. In values,
-/// `{directory}` is where they lie, `{address}` the broker's address, `{quorum}` the controller's.
+/// Writes `server.properties` and the logging config, and returns the former's path. In values, `{directory}` stands
+/// for their directory, `{address}` for the broker's address and `{quorum}` for the controller's.
 fn write_files(directory: &TempDir, port: u16, properties: &[(&str, &str)]) -> PathBuf {
     let quorum_port = free_port();
     let mut text = format!(

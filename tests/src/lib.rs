@@ -1,9 +1,9 @@
-//! What the outside tests share: a running Barnabas, a running Apache Kafka to compare with, Kafka's
-//! command line tools, and a raw wire client.
+//! The harness for black-box tests: Barnabas processes, Apache Kafka for comparison, Kafka's command line tools and a
+//! raw wire client.
 //!
-//! Nothing here but `cleaning` knows the broker's code: the binary is started as users start it, and
-//! only its ports, files and exit codes are looked at. Every process gets its own free port and
-//! temporary directory, and is killed when its handle is dropped.
+//! Only `cleaning` uses the broker's internals. Everything else starts the binary as a user would, and observes its
+//! ports, files and exit codes. Each process gets its own port and temporary directory, and is killed when its handle
+//! is dropped.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken harness must fail its test")]
 

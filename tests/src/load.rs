@@ -1,7 +1,7 @@
-//! A load generator that speaks the raw protocol: prebuilt frames, pipelined, every answer checked.
+//! A load generator that pipelines prebuilt frames and checks every response.
 //!
-//! It encodes by hand the few old versions it needs (Produce 3, Fetch 4, CreateTopics 2), so that it
-//! costs little itself, shares no code with the broker, and works against any Kafka broker.
+//! It hand-encodes the few old versions that it needs (Produce 3, Fetch 4, CreateTopics 2). That makes it cheap,
+//! independent of the broker's code and usable against any Kafka broker.
 
 pub mod fetch;
 pub mod figures;

@@ -1,11 +1,11 @@
-//! A member of a group whose partitions the broker assigns (KIP-848), as a client plays it: one heartbeat at a time.
+//! A minimal KIP-848 consumer group member, driven one heartbeat at a time.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response, TopicPartitions};
 
 use crate::client::Client;
 
-/// What it knows of itself.
+/// The member's client-side state.
 #[derive(Debug)]
 pub struct Member {
     pub group: String,
@@ -28,13 +28,13 @@ impl Member {
         Self { group: group.to_owned(), id: id.to_owned(), epoch: 0, subscription, has: Vec::new() }
     }
 
-    /// One that reads all topics whose names match.
+    /// Creates a member that subscribes to a regular expression.
     #[must_use]
     pub fn matching(group: &str, id: &str, pattern: &str) -> Self {
         Self { subscription: Subscription::Pattern(pattern.into()), ..Self::new(group, id, "") }
     }
 
-    /// Its next heartbeat.
+    /// Returns its next heartbeat request.
     #[must_use]
     pub fn request(&self) -> Request {
         let joins = self.epoch == 0;
@@ -55,10 +55,10 @@ impl Member {
         }
     }
 
-    /// One heartbeat, which does what the last answer has said.
+    /// Sends one heartbeat, which acknowledges the previous assignment, and applies the response.
     ///
     /// # Panics
-    /// When it is refused.
+    /// If the response has an error.
     pub fn beat(&mut self, client: &mut Client) -> Response {
         let response = client.call(1, &self.request());
         assert_eq!(response.error_code, 0, "{response:?}");
@@ -69,7 +69,7 @@ impl Member {
         response
     }
 
-    /// How many partitions it has.
+    /// Returns the number of assigned partitions.
     #[must_use]
     pub fn count(&self) -> usize {
         self.partitions().count()
@@ -80,7 +80,7 @@ impl Member {
         self.partitions().any(|one| one == partition)
     }
 
-    /// Those that it has.
+    /// Returns the assigned partitions.
     pub fn partitions(&self) -> impl Iterator<Item = i32> {
         self.has.iter().flat_map(|topic| topic.partitions.iter().copied())
     }

@@ -1,12 +1,12 @@
-//! What a node says at `/metrics`.
+//! Scrapes a node's `/metrics` endpoint.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// All metrics of a node whose `barnabas.http.listeners` has this address.
+/// Returns all metrics from this `barnabas.http.listeners` address.
 ///
 /// # Panics
-/// When nobody answers there.
+/// If the request fails.
 #[must_use]
 pub fn scrape(address: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener is open");
@@ -17,7 +17,7 @@ pub fn scrape(address: &str) -> String {
     said
 }
 
-/// The value of a sample, named with its labels as it is written.
+/// Returns the value of a sample, given its name and labels exactly as they appear in the text.
 #[must_use]
 pub fn value(text: &str, sample: &str) -> Option<f64> {
     let value = |line: &str| line.strip_prefix(sample)?.strip_prefix(' ')?.parse().ok();

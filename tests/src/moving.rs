@@ -1,5 +1,5 @@
-//! `tests/java/Moving.java`: fills a broker with all that may have to move, and tells what clients
-//! see of it.
+//! Runs `tests/java/Moving.java`, which fills a broker with every kind of state that a migration must preserve, and
+//! prints that state as clients see it.
 
 use std::process::Command;
 
@@ -7,10 +7,10 @@ use crate::environment::{kafka_libs, workspace};
 use crate::java::jvm;
 use crate::tool::output_of;
 
-/// Runs one of its commands against a broker and returns what it printed.
+/// Runs one of its commands against a broker and returns the output.
 ///
 /// # Panics
-/// When it fails.
+/// If the command fails.
 #[must_use]
 pub fn moving(command: &str, bootstrap: &str) -> String {
     let mut java = Command::new("timeout");

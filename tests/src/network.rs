@@ -1,8 +1,8 @@
-//! A network for the nodes of one cluster, with links that can be cut or slowed down.
+//! A virtual network for a cluster's nodes, with links that can be cut or slowed down.
 //!
-//! Each node has a network namespace of its own; they meet at a bridge in another one, where the test's
-//! thread is, and with it all clients and tools that it starts. Nothing of this is seen by the rest of
-//! the machine, and all of it is gone with the processes that hold the namespaces. Needs root.
+//! Each node has its own network namespace. They connect to a bridge in another namespace, which holds the test's
+//! thread and all clients and tools that it starts. The network is invisible to the rest of the machine, and disappears
+//! with the processes that hold the namespaces. It needs root.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -13,7 +13,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::process::Process;
 use crate::tool::output_of;
 
-/// Where clients are.
+/// The host number of the clients.
 const CLIENTS: i32 = 254;
 
 /// A gateway that does not exist, so packets routed through it are lost without an error.
@@ -22,28 +22,28 @@ const BLACK_HOLE: i32 = 253;
 /// The routing table that sends everything to [`BLACK_HOLE`].
 const BLACK_HOLE_TABLE: i32 = 7;
 
-/// What a slow link lets through: a modem's rate, and a queue in which a packet waits long.
+/// The qdisc of a slow link, with a low rate and a long queue.
 const SLOW: &str = "root tbf rate 2mbit burst 16kb latency 400ms";
 
-/// Namespaces, a bridge, and a cable for each node. It must be dropped by the thread that made it.
+/// A bridge and one linked namespace per node. It must be dropped by the thread that created it.
 #[derive(Debug)]
 pub struct Network {
-    /// Where the thread was before.
+    /// The thread's original namespace.
     outside: File,
     nodes: Vec<Namespace>,
     _bridge: Namespace,
 }
 
-/// A process that does nothing but keep a namespace.
+/// A process that only keeps a namespace alive.
 #[derive(Debug)]
 struct Namespace(Process);
 
 impl Network {
-    /// Moves the thread to a new network with this many nodes. `None`, and said why, for who
-    /// must not make one.
+    /// Moves the thread to a new network with this many nodes. Prints the reason and returns `None` if that is not
+    /// permitted.
     ///
     /// # Panics
-    /// When the network cannot be made all the same.
+    /// If setup fails despite the permission.
     #[must_use]
     pub fn enter(nodes: usize) -> Option<Self> {
         if !output_of(Command::new("unshare").args(["--net", "true"]), "").success {
@@ -77,7 +77,7 @@ impl Network {
         Some(network)
     }
 
-    /// The program and its words by which a node's process starts at its place.
+    /// Returns the command prefix that runs a process in a node's namespace.
     #[must_use]
     pub fn runner(&self, number: i32) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net={}", self.node(number).path())]
@@ -87,12 +87,12 @@ impl Network {
         &self.nodes[usize::try_from(number).expect("a node's number") - 1]
     }
 
-    /// Pulls the cable of a node: nobody reaches it, and it reaches nobody.
+    /// Disconnects a node from all other nodes and clients.
     pub fn cut_off(&self, number: i32) {
         ip(&format!("link set node{number} nomaster"));
     }
 
-    /// What one node sends to another is lost from now on. What comes back is not.
+    /// Drops the packets from one node to another, but not in the opposite direction.
     pub fn silence(&self, from: i32, to: i32) {
         let to = host(to);
         let unused_mac = mac(BLACK_HOLE);
@@ -112,7 +112,7 @@ impl Network {
     /// connections. [`Network::mend`] on `from` ends the fault.
     ///
     /// # Panics
-    /// When the address has no port.
+    /// If the address has no port.
     pub fn block_listener(&self, from: i32, address: &str) {
         let (to, port) = address.rsplit_once(':').expect("host:port");
         let (gateway, unused_mac, table) = (host(BLACK_HOLE), mac(BLACK_HOLE), BLACK_HOLE_TABLE);
@@ -122,12 +122,12 @@ impl Network {
         node.run(&format!("ip rule add to {to} ipproto tcp dport {port} table {table}"));
     }
 
-    /// Makes everything that a node sends crawl.
+    /// Throttles all outgoing traffic of a node.
     pub fn slow_down(&self, number: i32) {
         self.node(number).run(&format!("tc qdisc replace dev eth0 {SLOW}"));
     }
 
-    /// Mends all links of a node.
+    /// Removes all network faults of a node.
     pub fn mend(&self, number: i32) {
         ip(&format!("link set node{number} master bridge"));
         let node = self.node(number);
@@ -146,7 +146,7 @@ impl Drop for Network {
 impl Namespace {
     fn new() -> Self {
         let mut command = Command::new("unshare");
-        // It ends with its input, even when the test is killed.
+        // It exits when its input closes, even if the test is killed.
         let process =
             Process::start("namespace", command.args(["--net", "sh", "-c", "echo made; cat"]));
         let _ = process.wait_for_line("made");
@@ -164,7 +164,7 @@ impl Namespace {
     }
 }
 
-/// Moves this thread, and what it starts from now on.
+/// Moves this thread, and the processes that it starts later, into a namespace.
 fn enter(namespace: &File) {
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
         .expect("failed to enter the network namespace");
@@ -174,7 +174,7 @@ fn ip(arguments: &str) {
     let _ = output_of(Command::new("ip").args(arguments.split(' ')), "").ok();
 }
 
-/// The address of a node, by its number from 1 on.
+/// Returns the IP address of a node. Nodes are numbered from 1.
 #[must_use]
 pub fn host(number: i32) -> String {
     format!("10.0.0.{number}")

@@ -1,4 +1,4 @@
-//! Numbered records of an idempotent producer, and the proof that none is lost, doubled or moved.
+//! A producer of numbered records, with checks that none is lost, duplicated or reordered.
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -28,8 +28,8 @@ impl ProducerContext for Acks {
     }
 }
 
-/// A producer of records 0, 1, 2, ..., spread over the partitions of a topic in turn. The value
-/// holds the number; the key is one of `keys`, if there are any.
+/// Produces records 0, 1, 2, ... round-robin to the partitions of a topic. The value holds the number. The key, if any,
+/// is one of `keys`.
 pub struct Numbered {
     topic: &'static str,
     partitions: i32,
@@ -52,7 +52,7 @@ impl Numbered {
         Self::configured(bootstrap, topic, partitions, &settings)
     }
 
-    /// One that is content when the leader has its records. They may stand twice in the end.
+    /// Creates a producer with `acks=1` and no idempotence, so its records may be duplicated.
     pub fn acked_by_leader(bootstrap: &str, topic: &'static str, partitions: i32) -> Self {
         Self::configured(bootstrap, topic, partitions, &[("acks", "1")])
     }
@@ -78,7 +78,7 @@ impl Numbered {
         Self { topic, partitions, keys: 0, producer, acks, next: 0, acked: Vec::new() }
     }
 
-    /// The same with this many keys, each in one partition: for a compacted topic.
+    /// Uses this many keys, each in one partition, for a compacted topic.
     pub fn with_keys(mut self, keys: u64) -> Self {
         self.keys = keys;
         self
@@ -88,13 +88,13 @@ impl Numbered {
         self.acked.len()
     }
 
-    /// Sends until `wanted` more records are acknowledged; more are under way then.
+    /// Sends until `count` more records are acknowledged. Further records may still be in flight.
     pub fn produce_until_acked(&mut self, wanted: usize) {
         let goal = self.acked.len() + wanted;
         self.produce_until(|load| load.acked.len() >= goal);
     }
 
-    /// Sends until something has happened.
+    /// Sends until `is_done` returns `true`.
     pub fn produce_until(&mut self, mut happened: impl FnMut(&Self) -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !happened(self) {
@@ -112,7 +112,7 @@ impl Numbered {
         }
     }
 
-    /// Waits for the acknowledgement of everything that was sent.
+    /// Waits until all sent records are acknowledged.
     pub fn finish(&mut self) {
         self.producer.flush(PATIENCE).expect("failed to flush the producer");
         self.acked.extend(self.acks.try_iter());
@@ -131,7 +131,7 @@ impl Numbered {
         self.producer.send(record).is_ok()
     }
 
-    /// Everything acknowledged is there, once, and in order.
+    /// Asserts that every acknowledged record is in the topic exactly once and in order.
     pub fn check(&self, bootstrap: &str) {
         let numbers: Vec<u64> =
             self.in_order(bootstrap).iter().map(|m| number(m.payload())).collect();
@@ -140,7 +140,7 @@ impl Numbered {
         assert_eq!(seen.len(), numbers.len(), "some records are duplicated");
     }
 
-    /// Everything acknowledged is there.
+    /// Asserts that every acknowledged record is in the topic.
     pub fn check_acked(&self, bootstrap: &str) {
         let mut seen = BTreeSet::new();
         read_each(bootstrap, self.topic, self.partitions, |message| {
@@ -155,7 +155,7 @@ impl Numbered {
         assert!(lost.is_empty(), "of {} acknowledged records, lost: {lost:?}", self.acked.len());
     }
 
-    /// Of each key the newest acknowledged record is there, or one that is newer.
+    /// Asserts that each key has its latest acknowledged record or a newer one.
     pub fn check_newest_of_keys(&self, bootstrap: &str) {
         let mut newest: BTreeMap<u64, u64> = BTreeMap::new();
         for message in self.in_order(bootstrap) {
@@ -171,7 +171,7 @@ impl Numbered {
         }
     }
 
-    /// All records, whose numbers must rise in each partition.
+    /// Returns all records, and asserts that their numbers increase within each partition.
     fn in_order(&self, bootstrap: &str) -> Vec<OwnedMessage> {
         let mut all = Vec::new();
         read_each(bootstrap, self.topic, self.partitions, |message| all.push(message.detach()));
@@ -190,7 +190,7 @@ fn number(payload: Option<&[u8]>) -> u64 {
     value.trim_start_matches("record-").parse().expect("a number")
 }
 
-/// Gives every record of a topic, in the order of each partition, up to the ends the broker names.
+/// Calls `each` with every record of a topic, partition by partition, up to the current end.
 pub(crate) fn read_each(
     bootstrap: &str,
     topic: &str,
@@ -202,7 +202,7 @@ pub(crate) fn read_each(
         .set("group.id", "numbered-reader")
         .set("enable.auto.commit", "false")
         .set("enable.partition.eof", "true")
-        // The end of a partition is told after an answer without records.
+        // Partition EOF is reported only after an empty fetch response.
         .set("fetch.wait.max.ms", "10")
         .create()
         .expect("the consumer's configuration is valid");
@@ -222,7 +222,7 @@ pub(crate) fn read_each(
             match consumer.poll(PATIENCE) {
                 Some(Ok(message)) => each(message),
                 Some(Err(KafkaError::PartitionEOF(_))) => break,
-                // Of several brokers one may be gone.
+                // One of several brokers may be down.
                 Some(Err(error)) => trouble = Some(error),
                 None => {}
             }

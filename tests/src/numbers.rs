@@ -1,6 +1,6 @@
-//! Numbers that look random and are the same every time.
+//! A deterministic pseudo-random number generator.
 
-/// They follow from where they begin.
+/// A seeded linear congruential generator.
 #[derive(Clone, Debug)]
 pub struct Numbers(u64);
 
@@ -9,14 +9,14 @@ impl Numbers {
         Self(seed)
     }
 
-    /// The next one, from 0 on.
+    /// Returns the next number in `0..bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
     }
 
-    /// A place in a list of so many.
+    /// Returns a random index into a list of `len` elements.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }

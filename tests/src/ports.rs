@@ -3,17 +3,17 @@
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below those that the kernel hands out to whoever connects, which it does in no order.
+/// The range lies below the kernel's ephemeral ports, which are assigned unpredictably.
 const FIRST: u32 = 10_000;
 const COUNT: u32 = 20_000;
 
-/// A port that was free a moment ago. They are taken in turn, so two calls do not meet, nor does a node
-/// that starts again meet a connection that was given its port meanwhile.
+/// Returns a port that was free a moment ago. Ports are taken in sequence from outside the ephemeral range, so two
+/// calls do not collide, and no outgoing connection takes the port of a restarting node.
 #[must_use]
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
-        // Processes that run at the same time begin at different places.
+        // Concurrent processes start at different ports.
         let turn = std::process::id() * 100 + NEXT.fetch_add(1, Ordering::Relaxed);
         let port = u16::try_from(FIRST + turn % COUNT).expect("below 30000");
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {

@@ -7,11 +7,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long anything awaited may take before a test fails. Generous: nothing waits this long unless it is broken, and a
-/// machine may be ten times slower than its developers'.
+/// The timeout of every wait in the tests. It is generous, because it is reached only on failure and a machine may be
+/// ten times slower than a developer's.
 pub const PATIENCE: Duration = Duration::from_secs(180);
 
-/// The newest lines that are kept for failure messages.
+/// Number of most recent output lines that are kept.
 const LINES_KEPT: usize = 2_000;
 
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Process {
     /// Starts the command with its output captured and its standard input held open.
     ///
     /// # Panics
-    /// When the program cannot be started.
+    /// If the program cannot be started.
     #[must_use]
     pub fn start(name: &str, command: &mut Command) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -46,22 +46,22 @@ impl Process {
         Self { name: name.to_owned(), child, output }
     }
 
-    /// The process id.
+    /// Returns the process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits for a line that contains `text`, from the start of the output on, and returns it.
+    /// Waits for a line that contains `text`, including lines that were already printed, and returns it.
     ///
     /// # Panics
-    /// When the process ends first or the line does not come; the message holds the output.
+    /// If the process exits first or the wait times out. The message includes the output.
     #[must_use]
     pub fn wait_for_line(&self, text: &str) -> String {
         self.wait_for_nth_line(text, 0, PATIENCE)
     }
 
-    /// Waits for a line that contains `text` and comes after `before` others that do.
+    /// Waits for a line that contains `text`, skipping the first `before` such lines.
     ///
     /// # Panics
     /// As [`Process::wait_for_line`].
@@ -84,20 +84,20 @@ impl Process {
         }
     }
 
-    /// All output so far, both streams, newest `LINES_KEPT` lines.
+    /// Returns the last `LINES_KEPT` lines of standard output and standard error.
     #[must_use]
     pub fn output(&self) -> String {
         let output = self.output.0.lock().expect("no reader panics");
         output.lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
-    /// Whether the process is still running.
+    /// Returns whether the process is still running.
     #[must_use]
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().expect("a child can be waited for").is_none()
     }
 
-    /// SIGKILL, and waits until the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
@@ -106,17 +106,17 @@ impl Process {
     /// Sends a signal.
     ///
     /// # Panics
-    /// When the process has been waited for.
+    /// If the process has already been reaped.
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw);
         kill_process(pid.expect("a child has a process id"), signal)
             .expect("failed to signal the child");
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Panics
-    /// When the process does not end in time.
+    /// If it does not exit in time.
     #[must_use]
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
@@ -126,16 +126,16 @@ impl Process {
     /// Writes a line to the standard input of the process.
     ///
     /// # Panics
-    /// When the process has closed it.
+    /// If the process has closed it.
     pub fn tell(&mut self, line: &str) {
         let stdin = self.child.stdin.as_mut().expect("stdin is piped");
         writeln!(stdin, "{line}").expect("the process reads");
     }
 
-    /// Waits until both output streams are closed and returns how the process ended.
+    /// Closes standard input, waits until both output streams are closed and returns the exit status.
     ///
     /// # Panics
-    /// When the process does not end in time.
+    /// If the process does not exit in time.
     #[must_use]
     pub fn wait_for_end(&mut self) -> ExitStatus {
         drop(self.child.stdin.take());

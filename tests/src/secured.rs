@@ -1,9 +1,8 @@
-//! Secured nodes, of Barnabas and of Apache Kafka, and what their clients need to get in.
+//! Secured Barnabas and Apache Kafka nodes, and the credentials of their clients.
 //!
-//! The nodes have one listener for clients and brokers and one for controllers, both with the protocol
-//! that the test names. Nodes log in as `node`, operators as `admin`; both are super users where there
-//! is an authorizer. Anybody else in [`USERS`] may log in (`PLAIN`, or a certificate where there is no
-//! SASL) and nothing more.
+//! Each node has one listener for clients and brokers and one for controllers, both with the test's security protocol.
+//! Nodes authenticate as `node` and operators as `admin`. With an authorizer, both are super users. The other [`USERS`]
+//! can authenticate (with `PLAIN`, or a certificate if there is no SASL) but have no permissions.
 
 mod access;
 mod certificates;
@@ -18,16 +17,16 @@ use crate::ports::free_port;
 pub use access::{Access, Login};
 pub use certificates::{Authority, Certificate, STORE_PASSWORD};
 
-/// Who can log in by `PLAIN`; the password is [`password`]'s.
+/// The users of SASL `PLAIN`. [`password`] returns their passwords.
 pub const USERS: [&str; 5] = ["node", "admin", "alice", "bob", "carol"];
 
-/// What the listener for clients lets them log in by.
+/// The SASL mechanisms that the client listener enables.
 pub const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
-/// What `authorizer.class.name` is where access control entries decide.
+/// The `authorizer.class.name` that enables ACLs.
 pub const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// How the nodes of a test are secured.
+/// The security configuration of a test's nodes.
 #[derive(Debug)]
 pub struct Secured {
     directory: TempDir,
@@ -36,18 +35,17 @@ pub struct Secured {
     properties: Vec<(String, String)>,
 }
 
-/// The password of a user.
+/// Returns the password of a user.
 #[must_use]
 pub fn password(user: &str) -> String {
     format!("{user}-secret")
 }
 
 impl Secured {
-    /// Nodes whose listeners speak `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. With `SSL` everybody has to
-    /// show a certificate.
+    /// Creates a configuration for `SSL`, `SASL_PLAINTEXT` or `SASL_SSL` listeners. `SSL` requires client certificates.
     ///
     /// # Panics
-    /// When the temporary directory is not writable.
+    /// If the temporary directory is not writable.
     #[must_use]
     pub fn new(protocol: &'static str) -> Self {
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
@@ -76,7 +74,7 @@ impl Secured {
         }
     }
 
-    /// Nodes and controllers log in by PLAIN. SCRAM is there for whom a test gives credentials.
+    /// Brokers and controllers authenticate with PLAIN. SCRAM is enabled for users that a test creates.
     fn with_users(self) -> Self {
         let users: Vec<String> =
             USERS.iter().map(|user| format!(" user_{user}=\"{}\"", password(user))).collect();
@@ -93,7 +91,7 @@ impl Secured {
             .with("listener.name.controller.plain.sasl.jaas.config", &plain)
     }
 
-    /// Nobody but the super users may do what no ACL allows.
+    /// Enables the authorizer, so that only super users may act without an ACL.
     #[must_use]
     pub fn with_authorizer(self) -> Self {
         let super_users = "User:node;User:admin;User:CN=node;User:CN=admin";
@@ -107,7 +105,7 @@ impl Secured {
         self
     }
 
-    /// Has the nodes read keystore and truststore of this type, `JKS` or `PKCS12`, instead of PEM files.
+    /// Makes the nodes use a keystore and truststore of this type, `JKS` or `PKCS12`, instead of PEM files.
     #[must_use]
     pub fn with_stores(self, store_type: &str) -> Self {
         let node = self.authority.certificate("node");
@@ -130,13 +128,13 @@ impl Secured {
         self.protocol.starts_with("SASL")
     }
 
-    /// Who vouches for the nodes.
+    /// Returns the CA that signed the nodes' certificates.
     #[must_use]
     pub fn authority(&self) -> &Authority {
         &self.authority
     }
 
-    /// How a user gets in: by his password, or by his certificate where there is no SASL.
+    /// Returns a user's credentials: a password, or a certificate if there is no SASL.
     #[must_use]
     pub fn access(&self, user: &str) -> Access {
         Access {
@@ -148,14 +146,14 @@ impl Secured {
         }
     }
 
-    /// How operators get in, who may do everything.
+    /// Returns the credentials of the `admin` super user.
     #[must_use]
     pub fn admin(&self) -> Access {
         self.access("admin")
     }
 
-    /// What stands in the nodes' files, where `{address}` is a node's address for clients and
-    /// `{quorum}` the one for controllers.
+    /// Returns the nodes' properties, in which `{address}` stands for a node's client address and `{quorum}` for its
+    /// controller address.
     #[must_use]
     pub fn properties(&self) -> Vec<(&str, &str)> {
         let listeners = match self.protocol {
@@ -168,7 +166,7 @@ impl Secured {
         std::iter::once(("listeners", listeners)).chain(given).collect()
     }
 
-    /// One Barnabas that does not run yet.
+    /// Returns a stopped Barnabas node.
     #[must_use]
     pub fn node(&self) -> Node {
         let node = Node::new().with("process.roles", "broker,controller");
@@ -178,13 +176,13 @@ impl Secured {
         })
     }
 
-    /// Three Barnabas nodes that do not run yet.
+    /// Returns a stopped three-node Barnabas cluster.
     #[must_use]
     pub fn cluster(&self) -> Cluster {
         Cluster::new(&self.properties()).asked_by(self.admin())
     }
 
-    /// A running Apache Kafka, to compare with.
+    /// Starts Apache Kafka with the same configuration, for comparison.
     #[must_use]
     pub fn kafka(&self) -> Kafka {
         Kafka::start(&self.properties())

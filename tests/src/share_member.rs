@@ -1,4 +1,4 @@
-//! A member of a share group as a client plays it (KIP-932), at a broker that leads all partitions of its topic.
+//! A minimal share group member (KIP-932), for a broker that leads all partitions of its topic.
 
 use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{
@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::configs::{self, GROUP};
 use crate::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
 
-/// What a member says of records, with Kafka's numbers.
+/// The acknowledgement types, with Kafka's codes.
 #[derive(Debug, Clone, Copy)]
 pub enum Acknowledge {
     Accept = 1,
@@ -18,28 +18,28 @@ pub enum Acknowledge {
     Reject = 3,
 }
 
-/// As Java's `max.poll.records` has it.
+/// The default of Java's `max.poll.records`.
 const RECORDS_MAX: i32 = 500;
 
-/// Its connection, and its next fetch.
+/// A member's connection and its next fetch request.
 #[derive(Debug)]
 pub struct ShareMember {
     client: Client,
     request: Request,
 }
 
-/// Has a group, which is yet to get members, read its topics from their start.
+/// Makes a group that has no members yet start at the earliest offsets.
 pub fn begin_at_start(client: &mut Client, group: &str) {
     configs::set(client, (GROUP, group), &[("share.auto.offset.reset", "earliest")]);
     wait_for_coordinator(client, OF_GROUP, group);
 }
 
 impl ShareMember {
-    /// Joins the group that has the name of the topic, at its coordinator, and fetches by `client` what it is given
-    /// first. It sends no more heartbeats.
+    /// Joins the group that is named after the topic, through `coordinator`. The member then fetches its first
+    /// assignment through `client`, and sends no more heartbeats.
     ///
     /// # Panics
-    /// When it never gets partitions.
+    /// If it never gets partitions.
     #[must_use]
     pub fn join(coordinator: &mut Client, client: Client, topic: &str, number: u8) -> Self {
         let id = Uuid::from_bytes([number + 1; 16]).to_string();
@@ -72,10 +72,10 @@ impl ShareMember {
         Self { client, request }
     }
 
-    /// One fetch. The next one says this of all that it got.
+    /// Sends one fetch. The next fetch acknowledges all acquired records with `then`.
     ///
     /// # Panics
-    /// When something is refused.
+    /// If the response has an error.
     pub fn fetch(&mut self, then: Acknowledge) -> Response {
         let answer = self.client.call(2, &self.request);
         assert_eq!(answer.error_code, 0, "ShareFetch: {:?}", answer.error_message);
@@ -108,14 +108,14 @@ impl ShareMember {
     /// Fetches until it gets records.
     ///
     /// # Panics
-    /// When none come.
+    /// On timeout.
     pub fn get(&mut self, then: Acknowledge) -> Response {
         let got = eventually(|| Some(self.fetch(then)).filter(|answer| acquired(answer) > 0));
         got.expect("the member gets records")
     }
 }
 
-/// How many records an answer gives to its member.
+/// Returns the number of acquired records in a response.
 #[must_use]
 pub fn acquired(answer: &Response) -> u64 {
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);

@@ -6,7 +6,7 @@ use crate::process::PATIENCE;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// The scripts users know and the class behind each.
+/// The script names and their main classes.
 const TOOLS: &[(&str, &str)] = &[
     ("kafka-acls", "org.apache.kafka.tools.AclCommand"),
     ("kafka-broker-api-versions", "org.apache.kafka.tools.BrokerApiVersionsCommand"),
@@ -38,7 +38,7 @@ const TOOLS: &[(&str, &str)] = &[
     ("kafka-verifiable-producer", "org.apache.kafka.tools.VerifiableProducer"),
 ];
 
-/// What a tool printed and how it ended.
+/// The output and exit status of a tool.
 #[derive(Debug)]
 pub struct Answer {
     pub stdout: String,
@@ -47,14 +47,14 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Asserts that the tool ended well and returns what it printed.
+    /// Asserts that the tool succeeded and returns its standard output.
     #[must_use]
     pub fn ok(self) -> String {
         assert!(self.success, "the tool failed:\n{}\n{}", self.stdout, self.stderr);
         self.stdout
     }
 
-    /// Asserts that the tool failed and returns all it printed.
+    /// Asserts that the tool failed and returns its standard output and standard error.
     #[must_use]
     pub fn failed(self) -> String {
         assert!(!self.success, "the tool should have failed:\n{}\n{}", self.stdout, self.stderr);
@@ -62,10 +62,10 @@ impl Answer {
     }
 }
 
-/// The command of a tool, for callers that start it themselves.
+/// Returns the command for a tool, for callers that start it themselves.
 ///
 /// # Panics
-/// When the tool is not in the table.
+/// If the tool is not in the table.
 #[must_use]
 pub fn command(name: &str) -> Command {
     let class = class(name);
@@ -79,11 +79,11 @@ fn class(name: &str) -> &'static str {
     class.unwrap_or_else(|| panic!("{name} is not in the table of tools")).1
 }
 
-/// Runs tools one after the other in one process: each its name, its arguments, and its input last. What they write to
-/// standard error is of all of them.
+/// Runs several tools in sequence in one JVM. Each call is a tool's name, its arguments and finally its input. Every
+/// result has the combined standard error of all tools.
 ///
 /// # Panics
-/// When one is not in the table, or ends the whole process.
+/// If a tool is not in the table or terminates the JVM.
 #[must_use]
 pub fn run_each(calls: &[Vec<&str>]) -> Vec<Answer> {
     let line = |call: &Vec<&str>| {
@@ -104,7 +104,7 @@ pub fn run_each(calls: &[Vec<&str>]) -> Vec<Answer> {
     parts.chunks_exact(2).map(answer).collect()
 }
 
-/// Runs a tool to its end with the given arguments (one string, split at spaces).
+/// Runs a tool to completion. `arguments` is split at whitespace.
 #[must_use]
 pub fn run(name: &str, arguments: &str) -> Answer {
     run_with_input(name, arguments, "")
@@ -113,7 +113,7 @@ pub fn run(name: &str, arguments: &str) -> Answer {
 /// Runs a tool with text on its standard input.
 ///
 /// # Panics
-/// When java cannot be started.
+/// If java cannot be started.
 #[must_use]
 pub fn run_with_input(name: &str, arguments: &str, input: &str) -> Answer {
     let mut command = command(name);
@@ -121,10 +121,10 @@ pub fn run_with_input(name: &str, arguments: &str, input: &str) -> Answer {
     output_of(&mut command, input)
 }
 
-/// Runs any command to its end with text on its standard input.
+/// Runs any command to completion with text on its standard input.
 ///
 /// # Panics
-/// When the program cannot be started.
+/// If the program cannot be started.
 #[must_use]
 pub fn output_of(command: &mut Command, input: &str) -> Answer {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -132,7 +132,7 @@ pub fn output_of(command: &mut Command, input: &str) -> Answer {
         command.spawn().unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
     let mut stdin = child.stdin.take().expect("stdin is piped");
     let input = input.to_owned();
-    // A tool that fails early closes its input: its own message says why, not ours.
+    // Ignore write errors. A tool that fails early closes its input, and its own message is more useful.
     let writer = std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
     let output = child.wait_with_output().expect("a child can be waited for");
     drop(writer.join());
@@ -143,26 +143,26 @@ pub fn output_of(command: &mut Command, input: &str) -> Answer {
     }
 }
 
-/// Runs `kcat` to its end with text on its standard input, and returns what it printed. It waits for the
-/// broker as long as a busy machine may take; by itself it gives up after five seconds.
+/// Runs `kcat` with text on its standard input, and returns its output. Its default metadata timeout of five seconds is
+/// raised for busy machines.
 #[must_use]
 pub fn kcat(bootstrap: &str, arguments: &str, input: &str) -> String {
     run_kcat(bootstrap, &format!("-m 50 {arguments}"), input).ok()
 }
 
-/// The same where it may fail.
+/// Like [`kcat`], for runs that may fail.
 #[must_use]
 pub fn run_kcat(bootstrap: &str, arguments: &str, input: &str) -> Answer {
     output_of(&mut kcat_command(bootstrap, arguments), input)
 }
 
-/// The command of `kcat`, for callers that start it themselves.
+/// Returns the `kcat` command, for callers that start it themselves.
 #[must_use]
 pub fn kcat_command(bootstrap: &str, arguments: &str) -> Command {
     let mut command = Command::new("timeout");
     let patience = PATIENCE.as_secs().to_string();
     command.args([&*patience, "kcat", "-b", bootstrap]).args(arguments.split_whitespace());
-    // Cargo leads it to the librdkafka of the tests' own client, which has no TLS.
+    // Cargo's library path points to the tests' own librdkafka, which has no TLS.
     command.env_remove("LD_LIBRARY_PATH");
     command
 }

@@ -1,4 +1,4 @@
-//! Topics, made by the wire protocol.
+//! Creates topics with CreateTopics requests.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::create_topics::{
@@ -7,8 +7,7 @@ use protocol_codec::messages::create_topics::{
 
 use crate::client::Client;
 
-/// Asks for a topic with these settings, replicated as the broker does by default. The answer may be
-/// an error.
+/// Requests a topic with these configs and the default replication factor. The result may be an error.
 #[must_use]
 pub fn try_create_topic(
     client: &mut Client,
@@ -32,10 +31,10 @@ pub fn try_create_topic(
     client.call(7, &request).topics.remove(0)
 }
 
-/// Makes a topic of one partition with replicas on these brokers.
+/// Creates a topic with one partition that has replicas on these brokers.
 ///
 /// # Panics
-/// When it is refused.
+/// If the request fails.
 pub fn create_topic_on(client: &mut Client, name: &str, brokers: &[i32]) {
     let assignment =
         CreatableReplicaAssignment { partition_index: 0, broker_ids: brokers.to_vec() };
@@ -52,10 +51,10 @@ pub fn create_topic_on(client: &mut Client, name: &str, brokers: &[i32]) {
     assert_eq!(answer.error_code, ErrorCode::None.code(), "{answer:?}");
 }
 
-/// Makes a topic.
+/// Creates a topic.
 ///
 /// # Panics
-/// When it is refused.
+/// If the request fails.
 pub fn create_topic(
     client: &mut Client,
     name: &str,

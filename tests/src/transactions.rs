@@ -1,4 +1,4 @@
-//! Transactions on the wire: a producer that makes one request at a time, and what a coordinator says.
+//! A wire-level transactional producer that sends one request at a time, and queries of transaction state.
 
 use protocol_codec::messages::{
     add_offsets_to_txn, add_partitions_to_txn, describe_transactions, end_txn, init_producer_id,
@@ -10,36 +10,36 @@ use protocol_codec::wire::Records;
 use crate::client::Client;
 use crate::coordinator::{OF_TRANSACTION, eventually, is_passing, wait_for_coordinator};
 
-/// First version of EndTxn that answers with the id and epoch of the next transaction (KIP-890).
+/// First version of EndTxn that returns the producer ID and epoch of the next transaction (KIP-890).
 const VERSION_BUMPS: i16 = 5;
 
-/// So long that no transaction of a test ends by it.
+/// A transaction timeout that no test reaches.
 pub const TIMEOUT_MS: i32 = 600_000;
 
 /// The broker key that sets how long after its timeout a transaction is aborted.
 pub const ABORT_GRACE_KEY: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
 
-/// Who produces, as requests name him.
+/// The identity and sequence number of a transactional producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Producer {
     pub transactional_id: String,
     pub id: i64,
     pub epoch: i16,
-    /// Of the next record, the same in each partition that it writes to.
+    /// Sequence of the next record, which is the same in every partition that it writes to.
     pub sequence: i32,
 }
 
 impl Producer {
-    /// One that has no id yet.
+    /// Returns a producer without a producer ID.
     #[must_use]
     pub fn nobody(transactional_id: &str) -> Self {
         Self { transactional_id: transactional_id.to_owned(), id: -1, epoch: -1, sequence: 0 }
     }
 
-    /// Begins under a transactional id whose coordinator may still be loading.
+    /// Initializes a producer, retrying while its coordinator loads.
     ///
     /// # Panics
-    /// When that is never possible.
+    /// On timeout.
     #[must_use]
     pub fn begin(client: &mut Client, transactional_id: &str) -> Self {
         wait_for_coordinator(client, OF_TRANSACTION, transactional_id);
@@ -48,18 +48,18 @@ impl Producer {
         begun.unwrap_or_else(|| panic!("failed to initialize {transactional_id}"))
     }
 
-    /// Asks for an id and epoch, by those that it has.
+    /// Sends InitProducerId with the current ID and epoch, and returns the new identity.
     ///
     /// # Errors
-    /// With the code of the answer.
+    /// The response's error code.
     pub fn init(&self, client: &mut Client, version: i16) -> Result<Self, i16> {
         self.init_with_timeout(client, version, TIMEOUT_MS)
     }
 
-    /// The same with another timeout of its transactions.
+    /// Like [`Producer::init`], with this transaction timeout.
     ///
     /// # Errors
-    /// With the code of the answer.
+    /// The response's error code.
     pub fn init_with_timeout(
         &self,
         client: &mut Client,
@@ -132,7 +132,7 @@ impl Producer {
         answer.topics[0].partitions[0].error_code
     }
 
-    /// The request for that.
+    /// Returns the request that [`Producer::commit_offset`] sends.
     #[must_use]
     pub fn offset(
         &self,
@@ -169,11 +169,11 @@ impl Producer {
         self.append_to(client, version, (topic, &[0]), records)
     }
 
-    /// Appends the same batch to each of these partitions; returns the first error. What was written
-    /// already is known by its sequence, and not written again.
+    /// Appends the same batch to each of these partitions, and returns the first error code. A retry is deduplicated by
+    /// its sequence.
     ///
     /// # Panics
-    /// When the records are no batch.
+    /// If the batch cannot be built.
     pub fn append_to(
         &mut self,
         client: &mut Client,
@@ -190,7 +190,7 @@ impl Producer {
         code
     }
 
-    /// The request for that.
+    /// Returns the request that [`Producer::append_to`] sends.
     #[must_use]
     pub fn records(
         &self,
@@ -203,7 +203,7 @@ impl Producer {
         produce::Request { transactional_id, ..request }
     }
 
-    /// Ends the transaction. Where each has an epoch of its own, the next one's is taken over.
+    /// Ends the transaction. From version 5, the producer adopts the new ID and epoch from the response.
     pub fn end(&mut self, client: &mut Client, version: i16, committed: bool) -> i16 {
         let request = end_txn::Request {
             transactional_id: self.transactional_id.as_str().into(),
@@ -224,10 +224,10 @@ fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
     codes.find(|code| *code != 0).unwrap_or(0)
 }
 
-/// Records with their times for each of a topic's partitions, in no transaction.
+/// Returns a Produce request without a transactional ID, with these timestamps and values for each partition.
 ///
 /// # Panics
-/// When they are no batch.
+/// If the batch cannot be built.
 #[must_use]
 pub fn produce_request(
     mut batch: BatchBuilder,
@@ -251,10 +251,10 @@ pub fn produce_request(
     produce::Request { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data }
 }
 
-/// What the coordinator knows of a transactional id, once nothing is being finished.
+/// Describes a transactional ID, after waiting for any commit or abort in progress.
 ///
 /// # Panics
-/// When a transaction never ends.
+/// On timeout.
 #[must_use]
 pub fn describe(
     client: &mut Client,
@@ -270,7 +270,7 @@ pub fn describe(
     described.expect("the transaction did not complete")
 }
 
-/// Whether a transaction is in this state.
+/// Returns whether any transaction is in this state.
 #[must_use]
 pub fn has_transaction(bootstrap: &str, state: &str) -> bool {
     let request =

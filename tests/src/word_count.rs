@@ -1,5 +1,5 @@
-//! `tests/java/WordCount.java`: counts the words of "lines" into "counts", exactly once, with Kafka
-//! Streams; and what is known of its input, to judge its output.
+//! Runs `tests/java/WordCount.java`, an exactly-once Kafka Streams application that counts the words of "lines" into
+//! "counts", and verifies its output.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,13 +14,13 @@ use crate::tool::kcat;
 use crate::topics::create_topic;
 use crate::transactions::has_transaction;
 
-/// Lines that come at a time: a few transactions.
+/// Number of lines per call of `feed`, which makes a few transactions.
 const FED: usize = 15;
 
-/// The setting with which the broker assigns tasks (KIP-1071). Its members have no names in Streams 4.3.
+/// The config for broker-side task assignment (KIP-1071). Streams 4.3 does not support static members with it.
 pub const BROKER_ASSIGNS: &str = "group.protocol=streams";
 
-/// An application with its state, its input, and somebody who reads its output all the time.
+/// The application's state and input, and a consumer that continuously reads its output.
 #[derive(Debug)]
 pub struct WordCount {
     directory: PathBuf,
@@ -30,10 +30,10 @@ pub struct WordCount {
 }
 
 impl WordCount {
-    /// Makes the topics. The application's files lie in `directory`.
+    /// Creates the topics. The application's files go in `directory`.
     ///
     /// # Panics
-    /// When a topic is refused.
+    /// If a topic cannot be created.
     #[must_use]
     pub fn new(bootstrap: &str, directory: &Path) -> Self {
         let first = bootstrap.split(',').next().expect("split gives one part at least");
@@ -51,14 +51,14 @@ impl WordCount {
         }
     }
 
-    /// Starts an instance with these settings besides. Of several at a time each needs a name of its own.
+    /// Starts an instance with these extra configs. Concurrent instances need distinct names.
     #[must_use]
     pub fn start(&self, name: &str, settings: &[&str]) -> Process {
         let mut java = compiled(&kafka_tools(), "WordCount", &self.directory);
         java.arg(&self.bootstrap);
         java.arg(self.directory.join(name));
         if !settings.contains(&BROKER_ASSIGNS) {
-            // By its name a new process takes the place of a killed one at once.
+            // With static membership, a new process replaces a killed one immediately.
             java.arg(format!("group.instance.id={name}"));
         }
         java.arg("commit.interval.ms=300").args(settings);
@@ -84,7 +84,8 @@ impl WordCount {
         self.fed.iter().flat_map(|line| line.split(' ')).count()
     }
 
-    /// Feeds until a transaction is going on: no more than is counted, or a slow machine drowns.
+    /// Feeds lines until a transaction is ongoing. It waits for earlier input to be counted, so as not to overload a
+    /// slow machine.
     pub fn feed_until_in_transaction(&mut self) {
         wait_until("a transaction of the word count", || {
             if self.reader.output().lines().count() >= self.words() {
@@ -94,11 +95,11 @@ impl WordCount {
         });
     }
 
-    /// Each word has been counted from one on, without a gap and without a repetition, for who reads
-    /// now as for who read all the time.
+    /// Asserts that each word's counts go up from one without gaps or repeats, both for a new consumer and for the
+    /// continuous one.
     ///
     /// # Panics
-    /// When it is not so.
+    /// If they do not.
     pub fn assert_counted_once(&self) {
         let mut expected: BTreeMap<&str, usize> = BTreeMap::new();
         for word in self.fed.iter().flat_map(|line| line.split(' ')) {

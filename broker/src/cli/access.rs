@@ -1,5 +1,5 @@
-//! Whom the commands ask that look at a running cluster, and how they get in at a secured listener: as a
-//! `client.properties` says, or as the node that runs here, whose configuration they can read.
+//! Finds the nodes that a command connects to and the credentials for them, which come from a `client.properties` file
+//! or from the configuration of a local node.
 
 mod token;
 
@@ -24,13 +24,13 @@ use self::token::{Token, Tokens};
 use super::running;
 use super::whom::{self, Whom};
 
-/// The listener that stands for the one that is asked, in the settings that are made of a client's.
+/// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
 const LISTENER: &str = "ASKED";
 
-/// Where a broker of any make is, in a container too, unless it was told otherwise.
+/// Kafka's default address, which also applies in containers.
 const USUAL_ADDRESS: &str = "localhost:9092";
 
-/// Whom to ask where nobody is named: the one cluster whose nodes run here, or else whoever listens at the usual address.
+/// Returns the default targets: the nodes of the only local cluster, or else any broker at `default_address`.
 fn unnamed(proc: &Path, usual: &str) -> Result<Vec<Asked>, String> {
     running::cluster(proc).or_else(|why| match TcpStream::connect(usual) {
         Ok(_) => Ok(vec![running::asked(proc, usual)]),
@@ -40,11 +40,11 @@ fn unnamed(proc: &Path, usual: &str) -> Result<Vec<Asked>, String> {
     })
 }
 
-/// The nodes that a command asks.
+/// Options that select the cluster to connect to.
 #[derive(Debug, Args)]
 pub(super) struct NodesArgs {
-    /// Nodes to ask, of which the first that answers counts [default: BARNABAS_BOOTSTRAP, or those that run on
-    /// this machine or in this container, or localhost:9092].
+    /// Nodes to connect to; the first that responds is used [default: BARNABAS_BOOTSTRAP, the nodes on this machine or
+    /// in this container, or localhost:9092].
     #[arg(
         short,
         long,
@@ -53,45 +53,44 @@ pub(super) struct NodesArgs {
         value_delimiter = ','
     )]
     pub(super) bootstrap: Vec<String>,
-    /// How to get in, as Kafka's tools take it: security.protocol, sasl.* and ssl.* of a client, and
-    /// bootstrap.servers where -b is not said [default: BARNABAS_COMMAND_CONFIG, or as the node that runs here].
+    /// Client properties file, as for Kafka's tools: security.protocol, sasl.*, ssl.* and, without -b,
+    /// bootstrap.servers [default: BARNABAS_COMMAND_CONFIG, or the local node's credentials].
     #[arg(long, value_name = "FILE")]
     pub(super) command_config: Option<PathBuf>,
-    /// Both by one name: ~/.config/barnabas/profiles/NAME.properties is such a file [default: BARNABAS_PROFILE,
-    /// unless -b names another cluster].
+    /// Use ~/.config/barnabas/profiles/NAME.properties as the client properties file [default: BARNABAS_PROFILE, unless
+    /// -b selects another cluster].
     #[arg(long, value_name = "NAME", conflicts_with = "command_config")]
     pub(super) profile: Option<String>,
 }
 
-/// The address of a node, and how to get in there.
+/// A node's address and the credentials for it.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) address: String,
     pub(super) access: Access,
-    /// What Kafka's tools are told after `--bootstrap-server` to get in there.
+    /// The text after `--bootstrap-server` with which Kafka's tools can connect to this node.
     pub(super) tools: String,
 }
 
-/// What a listener wants of those who connect.
+/// The TLS and SASL settings for connecting to a listener.
 #[derive(Clone, Default)]
 pub(super) struct Access {
     pub(super) tls: Option<Arc<ClientTls>>,
     pub(super) login: Option<SaslIdentity>,
-    /// The listener wants a login, and this node has none: who is alone needs none.
+    /// The listener requires SASL, but the local node has no credentials because a single node needs none.
     pub(super) is_stranger: bool,
-    /// Where tokens come from that follow the one in `login`, and for how long that one is good.
+    /// The source of new OAuth tokens, and the lifetime of the token in `login`.
     tokens: Option<(Arc<Tokens>, Duration)>,
 }
 
 impl NodesArgs {
-    /// Whether it was said whom to ask. Else it is the nodes of this machine.
+    /// Returns whether the user selected a cluster, as opposed to the default of the local nodes.
     pub(super) fn are_named(&self) -> bool {
-        // A profile that there is not names one too.
+        // An unknown profile also counts as an explicit selection.
         self.whom().map_or(true, |whom| whom != Whom::default())
     }
 
-    /// # Errors
-    /// Why there is nobody to ask.
+    /// Returns the nodes to connect to, or a message that explains why there are none.
     pub(super) fn find(&self) -> Result<Vec<Asked>, String> {
         let whom = self.whom()?;
         let Some(file) = &whom.file else {
@@ -121,12 +120,12 @@ impl NodesArgs {
 }
 
 impl Access {
-    /// Only as far as everybody gets.
+    /// Drops the SASL credentials.
     pub(super) fn without_login(self) -> Self {
         Self { login: None, tokens: None, ..self }
     }
 
-    /// The same for a client that keeps its connections.
+    /// Converts the settings for a long-lived client, and starts refreshing the OAuth token if there is one.
     pub(super) fn security(self) -> Security {
         let sasl = Arc::new(ArcSwapOption::from_pointee(self.login));
         if let Some((tokens, lives)) = self.tokens {
@@ -135,7 +134,7 @@ impl Access {
         Security { tls: self.tls, sasl }
     }
 
-    /// The keys and values of such a file.
+    /// Reads a client properties file.
     pub(super) fn properties(file: &Path) -> Result<Vec<(String, String)>, String> {
         let place = file.display();
         let text =
@@ -144,7 +143,7 @@ impl Access {
         Ok(settings.into_iter().map(|one| (one.key, one.value)).collect())
     }
 
-    /// As a client with these keys and values, of which the last of equal ones counts.
+    /// Builds the settings from client properties. The last value of a repeated key wins.
     pub(super) fn of_properties(settings: &[(String, String)]) -> Result<Self, String> {
         let last = |key: &str| settings.iter().rev().find(|(one, _)| one == key);
         let value = |key: &str| last(key).map(|(_, value)| value.trim());
@@ -193,8 +192,10 @@ impl Access {
         Ok(())
     }
 
-    /// As a node gets in at this listener of itself. Where it says its password it wants to know to whom; the
-    /// name by which the listener is reached here need not be in the certificate. `directory` is where it runs.
+    /// Builds the settings with which a node connects to its own listener. `directory` is its working directory.
+    ///
+    /// The certificate is verified if a password is sent. The host name is not, because the local address may be
+    /// missing from the certificate.
     pub(super) fn of_node(
         node: &BrokerConfig,
         listener: &str,

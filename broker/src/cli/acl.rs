@@ -1,7 +1,7 @@
-//! `barnabas acl`: who may do what.
+//! `barnabas acl`: manages ACLs and explains authorization decisions.
 //!
-//! `check` says whether somebody may do something, which ACL says so, and what to add if not. It asks any broker by Kafka's own protocol and decides as brokers do, so brokers of Apache Kafka 4 can be
-//! asked too; these do not tell who is a super user.
+//! `check` fetches the ACLs over the Kafka protocol and evaluates them locally like a broker. It also works with Apache
+//! Kafka 4, which does not reveal its super users.
 
 mod asking;
 mod changes;
@@ -26,18 +26,18 @@ use super::session::{ReachArgs, run_apart};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
-    /// Say whether a user may do something, and why; the exit code is 0 if he may.
+    /// Explain whether a user may perform an operation; the exit code is 0 if it is allowed.
     #[command(
         after_help = "Example:\n  barnabas acl check --user alice --operation Read --topic orders"
     )]
     Check(CheckArgs),
-    /// List ACLs: all, or what is said of a user or a topic.
+    /// List ACLs, optionally filtered by user or resource.
     #[command(after_help = "Example:\n  barnabas acl list --topic orders")]
     List(ListArgs),
-    /// Allow users something, or forbid it.
+    /// Add ACLs that allow or deny operations.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Take ACLs back.
+    /// Remove ACLs.
     #[command(after_help = "Example:\n  barnabas acl remove --user alice --topic orders --dry-run")]
     Remove(RemoveArgs),
 }
@@ -49,39 +49,39 @@ const ADD_EXAMPLES: &str = "Examples:\n  barnabas acl add --user alice --consume
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// Who: alice, or a whole principal such as User:CN=alice.
+    /// The user, such as alice, or a full principal, such as User:CN=alice.
     #[arg(long, visible_alias = "principal", value_name = "USER")]
     user: String,
-    /// What: Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs,
+    /// The operation: Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs,
     /// IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit.
     #[arg(long, value_parser = operation)]
     operation: Operation,
     #[command(flatten)]
     resource: ResourceArgs,
-    /// From which address [default: one that no ACL names].
+    /// The client's IP address [default: an address that no ACL mentions].
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
     #[command(flatten)]
     reach: ReachArgs,
-    /// How long to wait for an answer, in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
 }
 
-/// To what it is done.
+/// The resource to check.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct ResourceArgs {
-    /// To this topic.
+    /// Check access to this topic.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// To this group of consumers.
+    /// Check access to this group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// As this transactional producer.
+    /// Check access to this transactional ID.
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// To the cluster itself.
+    /// Check access to the cluster resource.
     #[arg(long)]
     cluster: bool,
 }
@@ -94,7 +94,7 @@ fn operation(text: &str) -> Result<Operation, String> {
 }
 
 impl AclCommand {
-    /// Does it. It says itself what has failed.
+    /// Runs the command and prints any error.
     pub(super) fn run(self) -> ExitCode {
         let args = match self {
             Self::Check(args) => args,
@@ -122,7 +122,7 @@ impl CheckArgs {
         let patience = Duration::from_millis(self.timeout);
         let asked = run_apart(async || asking::ask(&self.reach, patience).await);
         let (known, asked) = asked?;
-        // The nodes that run here are asked by themselves.
+        // The suggested commands need no -b for local nodes.
         let broker =
             if self.reach.nodes().are_named() { format!(" -b {asked}") } else { String::new() };
         Ok(explain::explain(&known, &question, &broker))

@@ -1,4 +1,4 @@
-//! What helps against the errors that a cluster answers with: a command never ends with a bare code.
+//! Suggests a fix for each cluster error, so that a command never ends with a bare error code.
 
 use broker_client::ClientError;
 use broker_client::cluster::ClusterError;
@@ -7,7 +7,7 @@ use broker_config::table;
 use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
-/// The config that was meant, where a broker does not know the one that was said.
+/// Returns a hint for an "Unknown config name" error.
 pub(super) fn meant_key(error: &ClusterError) -> Option<String> {
     let said = error.to_string();
     let (unknown, typed) = said.rsplit_once(" config name: ")?;
@@ -16,7 +16,7 @@ pub(super) fn meant_key(error: &ClusterError) -> Option<String> {
     meant(scope, typed)
 }
 
-/// What may have been meant by a key that topics, groups or brokers do not have.
+/// Returns a hint for a key that is unknown in `scope`: a similar key, or the scope that it belongs to.
 pub(super) fn meant(scope: Scope, typed: &str) -> Option<String> {
     if let Some(near) = nearest(typed, table::keys(scope).map(|key| key.name)) {
         return Some(format!("did you mean {near}?"));
@@ -27,7 +27,7 @@ pub(super) fn meant(scope: Scope, typed: &str) -> Option<String> {
     Some(format!("that is a {} config", owner?.noun()))
 }
 
-/// The next step. Of brokers that do not answer their cluster may know a better one: see [`super::away`].
+/// Returns the suggested fix. For an unreachable broker, the `unreachable` module may find a better one.
 pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
     Some(match error {
         ClusterError::NobodyAnswers(_) => {
@@ -38,7 +38,7 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
              reachable from here, remap it with --map, or use --via-bootstrap for a single tunnel"
         }
         ClusterError::NoSuchBroker(_) => "run barnabas cluster status to list the brokers",
-        // Everybody else knows it.
+        // Only controller listeners lack the Metadata API.
         ClusterError::Unsupported { api: ApiKey::Metadata, .. } => {
             "that is a controller listener; use the port of a broker listener"
         }
@@ -90,7 +90,7 @@ fn of_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
         }
-        // Of Barnabas it means just that.
+        // Barnabas returns this code only for requests that exceed a limit.
         ErrorCode::PolicyViolation => {
             "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }

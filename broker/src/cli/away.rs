@@ -1,5 +1,5 @@
-//! Why a broker does not answer, as far as the others know: they miss one that has stopped, too. Only who is there for
-//! them, and not for whoever asks, says a wrong address.
+//! Diagnoses an unreachable broker by querying the rest of the cluster. A stopped broker is also fenced. If it is not
+//! fenced, its advertised address is probably wrong for this client.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::time::timeout;
 
 use super::failure::Failure;
 
-/// Whoever has waited for an answer in vain does not wait as long again for the reason.
+/// A short timeout, because the user has already waited for the failed request.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 const NO_CONTROLLER: &str = "the cluster has no active controller because too few voters are running; start the stopped \
      nodes, which barnabas cluster status lists";
 
-/// The same failure, with what the cluster says of it.
+/// Improves the advice of a retriable failure with the cluster's view of its brokers.
 pub(super) async fn explain(cluster: &Cluster, failure: Failure) -> Failure {
     let Some(cause) = failure.cause.as_deref().filter(|cause| cause.may_pass_later()) else {
         return failure;
@@ -29,11 +29,11 @@ pub(super) async fn explain(cluster: &Cluster, failure: Failure) -> Failure {
     Failure { advice, ..failure }
 }
 
-/// The brokers that the others miss.
+/// Returns the IDs of the fenced brokers.
 pub(super) async fn missed(cluster: &Cluster) -> Result<Vec<i32>, ClusterError> {
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
     let said = match cluster.ask(To::Any, &request).await {
-        // Old ones do not tell of them.
+        // Old brokers do not report fenced brokers.
         Err(ClusterError::Unsupported { .. }) => return Ok(Vec::new()),
         said => said?,
     };
@@ -41,7 +41,7 @@ pub(super) async fn missed(cluster: &Cluster) -> Result<Vec<i32>, ClusterError> 
 }
 
 fn judge(cause: &ClusterError, said: &describe_cluster::Response) -> Option<String> {
-    // Who is away is not found out without one.
+    // Without an active controller, stopped brokers are not fenced.
     if said.controller_id < 0 {
         return Some(NO_CONTROLLER.to_owned());
     }
@@ -86,7 +86,7 @@ mod tests {
         for cause in [unreachable(2), ClusterError::NoSuchBroker(2)] {
             assert!(judge(&cause, &said).unwrap().starts_with("broker 2 is offline"), "{cause}");
         }
-        // The others reach the first one, and nobody has heard of a third.
+        // Broker 1 is not fenced, and broker 3 is not registered.
         for cause in [unreachable(1), ClusterError::NoSuchBroker(3)] {
             assert_eq!(judge(&cause, &said), None, "{cause}");
         }

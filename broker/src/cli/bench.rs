@@ -1,6 +1,6 @@
-//! `barnabas bench`: how fast a cluster writes and reads, as a client sees it from here.
+//! `barnabas bench`: measures produce and consume performance from the client's side.
 //!
-//! Unless a topic is named it makes one of its own, and deletes it however it ends, also by Ctrl-C.
+//! Without a topic argument, it creates a temporary topic and deletes it afterwards, even after an error or Ctrl-C.
 
 mod consume;
 mod figures;
@@ -26,32 +26,32 @@ use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs};
 use super::zone::now_ms;
 
-/// Between two lines that say how far it is.
+/// The interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BenchCommand {
-    /// Write records, as fast as they are acknowledged or at a rate, and say how long that takes.
+    /// Measure produce throughput and latency, at full speed or at a fixed rate.
     ///
-    /// Latency is the time from when a record is handed over until it is acknowledged. Without --rate most of it is
-    /// waiting behind others.
+    /// Latency is the time from sending a record until its acknowledgement. Without --rate, it is mostly time spent
+    /// queued behind other records.
     Produce(ProduceArgs),
-    /// Read a topic from its start to its end.
+    /// Measure consume throughput by reading a topic from start to end.
     Consume(ConsumeArgs),
-    /// Write records at a steady rate, and measure how long each takes until a reader has it.
+    /// Measure end-to-end latency from producer to consumer at a fixed rate.
     Latency(LatencyArgs),
 }
 
-/// Where it happens.
+/// The cluster and topic for a benchmark.
 #[derive(Debug, Args)]
 pub(super) struct PlaceArgs {
-    /// A topic that is there already [default: one is made, and deleted at the end].
+    /// An existing topic [default: a temporary topic that is deleted afterwards].
     topic: Option<String>,
-    /// How many partitions the topic that is made has.
+    /// Number of partitions of the temporary topic.
     #[arg(short, long, value_name = "N", default_value_t = 1, conflicts_with = "topic",
         value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
-    /// On how many brokers each of them is [default: the cluster's default.replication.factor].
+    /// Replication factor of the temporary topic [default: the cluster's default.replication.factor].
     #[arg(short, long, value_name = "N", conflicts_with = "topic",
         value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
@@ -72,7 +72,7 @@ impl BenchCommand {
 }
 
 impl PlaceArgs {
-    /// Does the work on the topic, if need be on a new one.
+    /// Runs `work` on the given topic, or on a temporary one.
     async fn on_topic<T>(
         &self,
         cluster: &Cluster,
@@ -93,7 +93,7 @@ impl PlaceArgs {
             let why = Failure::from(error).message;
             Failure::new(format!("failed to delete topic {}: {why}", topic.name))
         });
-        // Why the work has failed says more.
+        // An error from the benchmark is more useful than one from the cleanup.
         let done = ended?;
         deleted.map(|()| done)
     }
@@ -109,7 +109,7 @@ async fn until_interrupted<T>(
     }
 }
 
-/// Counts records while people look on.
+/// Counts records for the progress display.
 #[derive(Debug)]
 struct Progress {
     done: AtomicU64,
@@ -125,7 +125,7 @@ impl Progress {
         self.done.fetch_add(records, Ordering::Relaxed);
     }
 
-    /// Waits for the work, and says every second on a terminal how far it is.
+    /// Waits for `work`, printing progress every second if stderr is a terminal.
     async fn watch<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         const CLEAR_LINE: &str = "\r\x1b[K";
         let is_seen = io::stderr().is_terminal();

@@ -1,5 +1,5 @@
-//! `barnabas certificate`: a key and a certificate for a node or a client, for those who have no authority
-//! of their own yet. Names that are missing in a certificate are the first thing that goes wrong with TLS.
+//! `barnabas certificate`: creates a key and certificate for a node or client, for users without their own CA. It
+//! checks the host names, because missing names are the most common TLS mistake.
 
 use std::fs;
 use std::io::Write as _;
@@ -14,35 +14,34 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 
-/// The authority lies beside what it signs.
+/// The CA files are stored next to the certificates that they sign.
 const AUTHORITY: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
 
 const AUTHORITY_DAYS: u32 = 3650;
 
-/// Clocks of other machines may be behind.
+/// Certificates are backdated by this much, because other machines' clocks may be behind.
 const BEHIND: Duration = Duration::from_secs(3600);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Args)]
 pub(super) struct CertificateArgs {
-    /// Where key and certificate go, in one PEM file as ssl.keystore.location takes it. The subject is
-    /// the file's name: alice.pem is User:CN=alice. What is there is replaced, and running nodes take
-    /// over the new one.
+    /// Output PEM file with the key and certificate, for ssl.keystore.location. The file name sets the subject:
+    /// alice.pem is User:CN=alice. An existing file is replaced, and running nodes reload it.
     file: PathBuf,
-    /// Names and addresses by which clients and other nodes reach the node; none for a client.
+    /// Host names and IP addresses at which clients and other nodes reach the node. Omit them for a client.
     hosts: Vec<String>,
-    /// How long it is valid.
+    /// Validity period in days.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36500))]
     days: u32,
 }
 
 impl CertificateArgs {
-    /// Writes the files; returns what to tell.
+    /// Writes the files and returns a summary for the user.
     ///
     /// # Errors
-    /// What could not be read, made or written, in one sentence.
+    /// An argument is invalid, or a file cannot be read or written.
     pub(super) fn run(&self) -> Result<String, String> {
         let name = self.file.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         if name.is_empty() || name == "ca" {
@@ -56,7 +55,7 @@ impl CertificateArgs {
         let (authority, issuer) = authority(directory, now)?;
         let mut params = named(name, &self.hosts, now, self.days)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // A node is a client of the other nodes.
+        // A node also acts as a TLS client of other nodes.
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
@@ -76,7 +75,7 @@ impl CertificateArgs {
     }
 }
 
-/// The authority of a directory, made at the first time, and its file.
+/// Loads the CA in `directory`, creating it if necessary. Also returns the path of its certificate.
 fn authority(
     directory: &Path,
     now: Duration,
@@ -99,10 +98,10 @@ fn authority(
     Ok((file, Issuer::new(params, key)))
 }
 
-/// Every authority has a name of its own: clients that trust two of one name take the first, and say that the
-/// signature is wrong.
+/// Returns a unique CA name. A client that trusts two CAs with the same name tries only the first and then reports a
+/// bad signature.
 fn authority_name(now: Duration) -> String {
-    /// With more the name would be longer than X.509 allows.
+    /// Keeps the name within the X.509 length limit.
     const HOST_CHARS_MAX: usize = 24;
     let system = rustix::system::uname();
     let host: String = system.nodename().to_string_lossy().chars().take(HOST_CHARS_MAX).collect();
@@ -138,7 +137,7 @@ fn read(file: &Path) -> Result<String, String> {
     fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
 }
 
-/// In one step, since a running node may read it at any time, and for nobody else to read.
+/// Writes a file readable only by its owner. The write is atomic because a running node may reload it at any time.
 fn write_secret(file: &Path, text: &str) -> Result<(), String> {
     let new = file.with_extension("new");
     let write = || {
@@ -192,7 +191,7 @@ mod tests {
             assert!(make("node.pem", &[more]).unwrap_err().contains("alone"), "{more}");
         }
         make("node.pem", &["::1"]).unwrap();
-        // Another authority would end the trust in the first one's certificates.
+        // Creating a new CA here would invalidate the existing certificates.
         fs::remove_file(file("ca.key")).unwrap();
         assert!(make("node.pem", &[]).unwrap_err().starts_with("cannot read"));
     }

@@ -1,4 +1,4 @@
-//! Topics, or some of their partitions, as people name them: `orders`, or `orders:0,3`.
+//! Parses arguments that select a topic or some of its partitions: `orders` or `orders:0,3`.
 
 use std::str::FromStr;
 
@@ -8,18 +8,18 @@ use storage::TopicPartition;
 
 use super::failure::Failure;
 
-/// A topic, or some partitions of it.
+/// A topic or some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Chosen {
     topic: String,
-    /// Empty: all.
+    /// Empty selects all partitions.
     partitions: Vec<i32>,
 }
 
-/// The partitions that are meant.
+/// Resolves selectors to partitions.
 ///
 /// # Errors
-/// One of them is not there.
+/// A topic or partition does not exist.
 pub(super) async fn partitions(
     cluster: &Cluster,
     chosen: &[Chosen],
@@ -46,7 +46,7 @@ impl FromStr for Chosen {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // No topic has a colon in its name.
+        // Topic names cannot contain a colon.
         let (topic, numbers) = text.split_once(':').unwrap_or((text, ""));
         let numbers = numbers.split(',').filter(|one| !one.is_empty()).map(str::parse::<i32>);
         let partitions: Result<Vec<i32>, _> = numbers.collect();

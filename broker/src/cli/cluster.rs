@@ -1,8 +1,7 @@
-//! `barnabas cluster`: all nodes together, one file an operation.
+//! `barnabas cluster`: cluster-wide operations, one per file.
 //!
-//! `status` says how they are, and whether one of them may be stopped. It asks any node by Kafka's own protocol, so
-//! what it says is what clients see. A rolling restart needs no other command: `--can-stop N --wait`, restart node N,
-//! and so on with the next one.
+//! `status` reports the cluster's health and whether a node can be stopped safely. It uses the Kafka protocol, so it
+//! sees what clients see. For a rolling restart, run `--can-stop N --wait` before restarting each node N.
 
 pub(super) mod asking;
 mod away;
@@ -34,32 +33,33 @@ use super::failure;
 use super::output::{complain, exit};
 use super::session::{Output, OutputArgs, ReachArgs, run_apart};
 
-/// Between two looks of `--wait`: replicas come back at any moment, and nothing tells a client.
+/// The polling interval of `--wait`. Clients are not notified when a replica rejoins the ISR.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Between two looks of `--watch`.
+/// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show brokers, controllers, and the partitions that lack a leader or a replica.
+    /// Show brokers, controllers, and offline or under-replicated partitions.
     #[command(after_help = "Example:\n  barnabas cluster status --can-stop 2 --wait")]
     Status(StatusArgs),
-    /// Show who leads the controllers, and how far the others are with the metadata.
+    /// Show the leader of the metadata quorum and the lag of its members.
     #[command(after_help = "Example:\n  barnabas cluster quorum -b kafka-1:9092")]
     Quorum(QuorumArgs),
-    /// Move partitions to other brokers, or show the moves that run.
+    /// Reassign partitions to other brokers, or list ongoing reassignments.
     ///
-    /// It plans first, and shows what it would copy: as little as possible, on as many racks as there are, with as many
-    /// leaders on each broker. Without options it shows the moves that run.
+    /// Shows the plan first. The plan copies as little data as possible, spreads replicas across all racks and balances
+    /// leaders across brokers. Without options, lists the ongoing reassignments.
     #[command(after_help = REASSIGN_EXAMPLES)]
     Reassign(ReassignArgs),
-    /// Move everything away from a broker, and say when it may be stopped for good.
+    /// Move all replicas off a broker and report when it can be decommissioned.
     #[command(after_help = "Example:\n  barnabas cluster drain 3")]
     Drain(DrainArgs),
-    /// Have those brokers lead that are to lead, or any that is there.
+    /// Run a preferred or unclean leader election.
     ///
-    /// After restarts some brokers lead more than others until each leads again what it is to lead, its first replicas.
+    /// Restarts leave leadership unbalanced. A preferred election moves each partition's leadership back to its first
+    /// replica.
     #[command(
         after_help = "Example:\n  barnabas cluster elect\n  barnabas cluster elect --unclean orders:3"
     )]
@@ -76,25 +76,25 @@ const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --broker
 pub(super) struct StatusArgs {
     #[command(flatten)]
     reach: ReachArgs,
-    /// Ask whether node N may be stopped now: the exit code is 0 if every partition keeps enough
-    /// in-sync replicas and the controllers keep their majority, otherwise 1.
+    /// Check whether node N can be stopped safely. The exit code is 0 if every partition keeps enough in-sync replicas
+    /// and the controllers keep their majority, and 1 otherwise.
     #[arg(long, value_name = "N")]
     can_stop: Option<i32>,
-    /// Wait until node N may be stopped.
+    /// Wait until node N can be stopped safely.
     #[arg(long, requires = "can_stop")]
     wait: bool,
-    /// Show the state anew every second.
+    /// Refresh the status every second.
     #[arg(long, conflicts_with = "can_stop")]
     watch: bool,
     #[command(flatten)]
     output: OutputArgs,
-    /// How long to wait for an answer, in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
 }
 
 impl ClusterCommand {
-    /// Does it. It says itself what has failed.
+    /// Runs the command and prints any error.
     pub(super) fn run(self) -> ExitCode {
         match self {
             Self::Status(args) => match args.can_stop {
@@ -141,7 +141,7 @@ impl StatusArgs {
         }
     }
 
-    /// A terminal that is watched shows one look at a time.
+    /// Prints the output. With `--watch` on a terminal, clears the screen first.
     fn print(&self, said: &str) -> io::Result<()> {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();

@@ -1,4 +1,4 @@
-//! `barnabas config`: one file an operation. `explain` and `check` need no cluster.
+//! `barnabas config`, with one file per subcommand. `explain` and `check` need no cluster.
 
 mod check;
 mod diff;
@@ -22,21 +22,21 @@ pub(super) enum ConfigCommand {
     #[command(after_help = "Examples:\n  barnabas config get --topic orders\n  \
                       barnabas config get --broker 1 log.dirs num.partitions")]
     Get(GetArgs),
-    /// Change configs while everything runs.
+    /// Change configs without a restart.
     #[command(
         after_help = "Examples:\n  barnabas config set --topic orders retention.ms=86400000\n  \
                       barnabas config set --all-brokers --unset log.retention.ms"
     )]
     Set(SetArgs),
-    /// Say what a key does, which values it takes, and who may change it when.
+    /// Explain a config: its purpose, valid values, default and update mode.
     #[command(after_help = "Example:\n  barnabas config explain retention.ms")]
     Explain(ExplainArgs),
-    /// Say whether a node would start with a server.properties file, and everything that is wrong with it.
+    /// Validate a server.properties file and report every problem.
     ///
-    /// KAFKA_* variables count, as with barnabas server; without a file they are all that is looked at.
+    /// KAFKA_* variables apply as they do for barnabas server. Without a file, only they are checked.
     #[command(after_help = "Example:\n  barnabas config check server.properties")]
     Check(CheckArgs),
-    /// Show in which configs brokers or topics differ, from each other or from a file.
+    /// Compare the configs of brokers or topics with each other or with a file.
     #[command(after_help = "Examples:\n  barnabas config diff\n  \
                       barnabas config diff --topic orders --topic orders-copy\n  \
                       barnabas config diff --broker 1 --file server.properties")]
@@ -44,7 +44,7 @@ pub(super) enum ConfigCommand {
 }
 
 impl ConfigCommand {
-    /// `environment` is that of the process, which a node reads too.
+    /// Runs the command. `environment` holds the process's variables, which also configure a node.
     pub(super) fn run(self, environment: Vec<(String, String)>) -> Result<(), Failure> {
         match self {
             Self::Get(args) => args.run(),
@@ -56,20 +56,20 @@ impl ConfigCommand {
     }
 }
 
-/// Whose configs.
+/// The resource whose configs are read or changed.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// Those of this topic.
+    /// The configs of this topic.
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Those of the broker with this id.
+    /// The configs of this broker.
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
-    /// Those that were set for all brokers at once.
+    /// The cluster-wide default configs for all brokers.
     #[arg(long)]
     all_brokers: bool,
-    /// Those of this group.
+    /// The configs of this group.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Whether to go on where something is lost: a person is asked, a program has to say so beforehand.
+//! Confirms destructive operations, with a prompt on a terminal or with `--yes` in scripts.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
@@ -9,25 +9,25 @@ use super::session::{OutputArgs, Shown};
 
 #[derive(Debug, Args)]
 pub(super) struct ConsentArgs {
-    /// Do it without asking.
+    /// Do not prompt for confirmation.
     #[arg(short, long)]
     yes: bool,
-    /// Only show what would happen.
+    /// Show the planned changes without applying them.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 }
 
 impl ConsentArgs {
-    /// Shows what is going to happen where nothing can be lost by it, and says whether to do it.
+    /// Prints a harmless plan without prompting, and returns whether to apply it.
     pub(super) fn tell(&self, plan: &impl Shown, output: &OutputArgs) -> Result<bool, Failure> {
         output.show(plan)?;
         Ok(!self.dry_run)
     }
 
-    /// Shows what is going to happen, and says whether to do it. `question` names the loss, as in "Delete them?".
+    /// Prints a destructive plan and returns whether to apply it. `prompt` names the loss, as in "Delete them?".
     ///
     /// # Errors
-    /// The answer is no, or nobody is there to be asked: then nothing is shown either.
+    /// The user declines, or there is no terminal to prompt on, in which case nothing is printed.
     pub(super) fn ask(
         &self,
         plan: &impl Shown,

@@ -1,6 +1,6 @@
-//! `barnabas consume`: reads a topic, from where one likes to where one likes.
+//! `barnabas consume`: prints a range of a topic's records.
 //!
-//! Without `--group` no group is made and none is asked about, so the right to read the topic is enough.
+//! Without `--group`, it sends no group requests, so Read permission on the topic is sufficient.
 
 pub(super) mod delivery;
 pub(super) mod end;
@@ -47,9 +47,11 @@ const EXAMPLES: &str = "Examples:\n  barnabas consume letters\n      Print all e
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ConsumeArgs {
+    /// The topic to consume.
     topic: String,
-    /// Begin here: start, end, an offset, -10 for the last ten of each partition, or a time: 2026-12-17T10:00,
-    /// or -10m for ten minutes ago. With --group only where it has not read yet.
+    /// Start position: start, end, an offset, -10 for the last ten records of each partition, a time such as
+    /// 2026-12-17T10:00, or -10m for ten minutes ago. With --group, applies only to partitions without a committed
+    /// offset.
     #[arg(
         long,
         alias = "offset",
@@ -58,36 +60,36 @@ pub(super) struct ConsumeArgs {
         allow_hyphen_values = true
     )]
     from: String,
-    /// End before this place; a time to come is waited for [default: what is the end now].
+    /// Stop before this position; a time in the future is waited for [default: the current end].
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "follow")]
     until: Option<String>,
-    /// Go on with what comes, until Ctrl-C. Goes without saying with --from end.
+    /// Keep waiting for new records until Ctrl-C. Implied by --from end.
     #[arg(short, long)]
     follow: bool,
-    /// Read these partitions only.
+    /// Only read these partitions.
     #[arg(short, long, value_name = "N", value_delimiter = ',', conflicts_with = "group")]
     partition: Vec<i32>,
-    /// End after so many records.
+    /// Stop after this many records.
     #[arg(short = 'n', long, alias = "max-messages", value_name = "N")]
     count: Option<u64>,
-    /// Only records whose key or value matches this regular expression.
+    /// Only print records whose key or value matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     grep: Option<Regex>,
-    /// Read as a member of this group: share the partitions with the others, and go on where it was. For the next
-    /// five use -n 5: after | head -5 they all come again.
+    /// Join this consumer group, sharing partitions with its members and resuming at its committed offsets. To consume
+    /// a few records, use -n 5: with | head -5, they are delivered again next time.
     #[arg(short, long)]
     group: Option<String>,
-    /// Show records of transactions too that are not ended or were given up.
+    /// Also print records of open and aborted transactions.
     #[arg(long)]
     uncommitted: bool,
-    /// How records are written: their values as lines, in hexadecimal digits, or all there is as JSON.
+    /// Output format: values as text, values as hex, or whole records as JSON.
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Output::Text)]
     output: Output,
-    /// A pattern for each record, as kcat takes it; see the examples.
+    /// A kcat-style format string for each record; see the examples.
     #[arg(long, value_name = "PATTERN", value_parser = Form::pattern)]
     format: Option<Form>,
-    /// Show keys and values that were written with a schema (Avro, Protobuf, JSON Schema) as JSON; the schema registry that
-    /// has it is here, perhaps as http://user:password@host.
+    /// Schema registry URL, such as http://user:password@host. Keys and values encoded with Avro, Protobuf or JSON
+    /// Schema are printed as JSON.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
     #[command(flatten)]
@@ -100,11 +102,11 @@ pub(super) struct ConsumeArgs {
 enum Output {
     Text,
     Hex,
-    /// One object a line, which produce --from-json takes back.
+    /// One object per line, which produce --from-json accepts.
     Json,
 }
 
-/// What is read, with all that was asked for understood.
+/// The parsed options that determine which records are read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Range {
     pub(super) from: Place,
@@ -113,11 +115,11 @@ pub(super) struct Range {
     pub(super) patience: Duration,
 }
 
-/// Who reads what.
+/// The topic, partitions and group to read with.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a> {
     pub(super) topic: &'a str,
-    /// All of them, if none is named. Groups share them by themselves.
+    /// Empty selects all partitions. Unused with a group, which assigns them.
     pub(super) partitions: &'a [i32],
     pub(super) group: Option<&'a str>,
     pub(super) range: Range,
@@ -128,7 +130,7 @@ impl ConsumeArgs {
         let range = self.range(now_ms()).map_err(Failure::usage)?;
         let mut printer = Printer::new(self)?;
         self.cluster.run_beside(async |cluster| {
-            // A group has to be told that a member goes.
+            // A group member must handle signals so that it can leave the group.
             let (stop, delivery) = match self.group {
                 Some(_) => (Stop::new(true)?, Delivery::patient()),
                 None => (Stop::new(false)?, Delivery::blocking()),
@@ -159,7 +161,7 @@ impl ConsumeArgs {
 }
 
 impl Reader<'_> {
-    /// Reads until there is nothing more to be read, or until `stop`.
+    /// Reads until the end of the range or until `stop`.
     pub(super) async fn read(
         &self,
         cluster: &Cluster,
@@ -192,7 +194,7 @@ impl Reader<'_> {
             printed = reading.print() => printed,
             () = stop.reached() => {
                 printer.pause(delivery);
-                // A record that has begun is brought to its end, if somebody reads it.
+                // Finish a partially written record if stdout is still being read.
                 let _ = timeout(LAST_TIME, delivery.write()).await;
                 Ok(())
             }
@@ -200,7 +202,7 @@ impl Reader<'_> {
     }
 }
 
-/// Why nothing can be read; whoever has misspelt the topic hears which one he may mean.
+/// Converts a startup error, suggesting a similar name for an unknown topic.
 async fn not_begun(cluster: &Cluster, topic: &str, error: ClusterError) -> Failure {
     if error.code() != Some(ErrorCode::UnknownTopicOrPartition) {
         return error.into();
@@ -210,11 +212,11 @@ async fn not_begun(cluster: &Cluster, topic: &str, error: ClusterError) -> Failu
     }
 }
 
-/// Between two attempts while no broker answers.
+/// The retry backoff while no broker responds.
 const ABSENCE_PAUSE: Duration = Duration::from_millis(500);
 
 impl Range {
-    /// Tries again while brokers are away: who waits for what is to come waits for them too, others for some time.
+    /// Retries while brokers are unavailable: forever when following, and otherwise until the timeout.
     async fn outlast<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
     where
         A: Future<Output = Result<T, ClusterError>>,
@@ -235,7 +237,7 @@ impl Range {
         }
     }
 
-    /// What is read of each partition that is begun there.
+    /// Resolves the offset range to read in each partition.
     async fn sections(
         &self,
         cluster: &Cluster,

@@ -1,8 +1,7 @@
-//! `barnabas doctor`: what is wrong with a cluster, with the file of a node, or with the machine it runs on, each in
-//! one sentence with what mends it.
+//! `barnabas doctor`: diagnoses a cluster, a node's config file and its machine, with a fix for each problem.
 //!
-//! Each check is a function from what was seen to [`Finding`]s; looking is apart from it. A check that could not be
-//! made is named, so that nobody takes silence for health.
+//! Each check collects data and then evaluates it into [`Finding`]s with a pure function. Skipped checks are reported,
+//! so that missing output is not mistaken for health.
 
 mod addresses;
 mod clocks;
@@ -29,12 +28,12 @@ use super::failure::{Failure, Kind};
 use super::running::{self, Here};
 use super::session::{ClusterArgs, OutputArgs, run_apart};
 
-/// For how long a first answer of the cluster is waited for.
+/// The timeout for the first requests to the cluster.
 const FIRST_LOOK: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct DoctorArgs {
-    /// The server.properties of a node that runs on this machine, or is to run here.
+    /// The server.properties file of a node that runs, or will run, on this machine.
     file: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
@@ -57,14 +56,14 @@ impl DoctorArgs {
             report.findings.extend(judged.findings);
             log_dirs = judged.log_dirs;
         }
-        // Who names a cluster need not be on one of its machines.
+        // An explicitly selected cluster may run on other machines.
         if !self.cluster.reach().nodes().are_named() {
             for Here { process, log_dirs: of_node } in running::here(Path::new("/proc")) {
                 report.findings.extend(machine::look(&process));
                 log_dirs.extend(of_node);
             }
         }
-        // One that is not there yet is made at the first start.
+        // Skip missing directories, which the first startup creates.
         let log_dirs: BTreeSet<PathBuf> =
             log_dirs.iter().filter_map(|path| path.canonicalize().ok()).collect();
         log_dirs.iter().for_each(|path| report.add(Check::Disks, disks::look_here(path)));
@@ -92,12 +91,12 @@ impl DoctorArgs {
         };
         report.findings.extend(partitions::judge(&view));
         report.findings.extend(clocks::judge(view.ahead_ms));
-        // All that are asked are of one cluster, and its listeners of one name speak alike.
+        // All targets belong to the same cluster and listener, so they share their security settings.
         let security = asked.first().map(|one| one.access.clone().security()).unwrap_or_default();
         run_apart(async || self.examine_brokers(&view, &security, report).await)
     }
 
-    /// What each broker has to be asked for itself, by the address that it tells clients.
+    /// Runs the checks that connect to each broker at its advertised address.
     async fn examine_brokers(
         &self,
         view: &ClusterView,

@@ -1,5 +1,4 @@
-//! How a command ends that has not done what it was asked: one sentence on stderr that says what to do, and an
-//! exit code.
+//! Command failures: a message with a suggested fix on stderr, and an exit code.
 
 use std::fmt;
 use std::io;
@@ -12,28 +11,28 @@ use broker_client::producer::ProduceError;
 use super::advice;
 use super::output::complain;
 
-/// Why a command has failed.
+/// The error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) kind: Kind,
-    /// What is wrong.
+    /// Describes the problem.
     pub(super) message: String,
-    /// What helps, where the message does not say it.
+    /// A suggested fix, if the message does not include one.
     pub(super) advice: Option<String>,
-    /// What a cluster, or nobody, has answered.
+    /// The underlying cluster error, if any.
     pub(super) cause: Option<Box<ClusterError>>,
 }
 
-/// The exit codes besides 0.
+/// The kind of failure. The discriminant is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It could not be done, or not all of it.
+    /// The operation failed, at least in part.
     Failed = 1,
-    /// It was asked for in a way that makes no sense.
+    /// The arguments are invalid.
     Usage = 2,
-    /// It was done, and has found something wrong.
+    /// A check ran and found a problem.
     Unhealthy = 3,
-    /// Who reads what it writes has had enough. That is no failure.
+    /// The reader closed stdout, which is not an error.
     Closed = 0,
 }
 
@@ -50,7 +49,7 @@ impl Failure {
         Self { kind, message: message.into(), advice: None, cause: None }
     }
 
-    /// The same, saying what it was about.
+    /// Prefixes the message with its subject.
     fn about(self, subject: &str) -> Self {
         Self { message: format!("{subject}: {}", self.message), ..self }
     }
@@ -110,15 +109,14 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// What several attempts have come to, each of which was made whatever became of the others. One that failed fails
-/// the command.
+/// Splits the results of independent operations into their values and an overall result, which fails if any did.
 pub(super) fn settle<T>(attempts: Vec<Result<T, Failure>>) -> (Vec<T>, Result<(), Failure>) {
     let mut done = Vec::new();
     let mut failed = Ok(());
     for attempt in attempts {
         match attempt {
             Ok(one) => done.push(one),
-            // The last one is said when the command ends.
+            // The last failure is printed when the command exits.
             Err(failure) => {
                 if let Err(earlier) = std::mem::replace(&mut failed, Err(failure)) {
                     complain(&earlier.to_string());
@@ -129,7 +127,7 @@ pub(super) fn settle<T>(attempts: Vec<Result<T, Failure>>) -> (Vec<T>, Result<()
     (done, failed)
 }
 
-/// Ends a command.
+/// Prints a command's failure, if any, and returns its exit code.
 pub(super) fn exit(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if failure.kind != Kind::Closed {

@@ -1,4 +1,4 @@
-//! `barnabas group`: one file an operation.
+//! `barnabas group`, with one file per subcommand.
 
 mod delete;
 mod describe;
@@ -18,25 +18,25 @@ use self::list::ListArgs;
 use self::seek::SeekArgs;
 use super::failure::Failure;
 
-/// As many members are named one by one.
+/// The maximum number of members to list in a message.
 const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
-    /// List the groups with their types and states.
+    /// List groups with their type and state.
     #[command(after_help = "Example:\n  barnabas group list -b kafka-1:9092")]
     List(ListArgs),
-    /// Show who is in a group, what each member reads, and how far it is.
+    /// Show a group's members, assignments and lag.
     #[command(after_help = "Example:\n  barnabas group describe billing")]
     Describe(DescribeArgs),
-    /// Show how many records groups have left to read, for each group and topic.
+    /// Show consumer lag per group and topic.
     #[command(after_help = "Example:\n  barnabas group lag billing --watch")]
     Lag(LagArgs),
-    /// Have a group that nobody is in go on somewhere else.
+    /// Reset the offsets of an inactive group.
     #[command(after_help = "Examples:\n  barnabas group seek billing --to start --dry-run\n  \
                       barnabas group seek billing --topic orders:0,3 --to 2026-12-17T10:00")]
     Seek(SeekArgs),
-    /// Delete groups that nobody is in, with what they have committed.
+    /// Delete inactive groups and their committed offsets.
     #[command(after_help = "Example:\n  barnabas group delete billing --dry-run")]
     Delete(DeleteArgs),
 }
@@ -59,7 +59,7 @@ fn no_such_group(group: &str) -> Failure {
     ))
 }
 
-/// Who is in a group that only changes while nobody is in it.
+/// Describes a group, and fails if it has active members.
 async fn without_members(cluster: &Cluster, group: &str) -> Result<GroupDescription, Failure> {
     let described = groups::describe(cluster, group).await?;
     match in_it(&described) {
@@ -70,7 +70,7 @@ async fn without_members(cluster: &Cluster, group: &str) -> Result<GroupDescript
     }
 }
 
-/// Its members, in words. None: nobody.
+/// Lists a group's members for a message. Returns `None` if there are none.
 fn in_it(group: &GroupDescription) -> Option<String> {
     let named = |member: &groups::Member| format!("{} at {}", member.client_id, member.host);
     let mut members: Vec<String> = group.members.iter().take(NAMED_MAX).map(named).collect();

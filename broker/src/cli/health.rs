@@ -1,8 +1,8 @@
-//! `barnabas health`: asks a running node whether it is alive, or whether it is ready for clients.
+//! `barnabas health`: checks whether a running node is alive or ready for clients.
 //!
-//! Alive is who answers ApiVersions, also while he waits for the other nodes or has lost them: a start
-//! in order (node 2 once node 1 is healthy) must not wait for a quorum that it holds up itself. Ready is
-//! who knows an active controller that lets him serve or, on the controllers' listener, vote or follow.
+//! A node is alive if it responds to ApiVersions, even without a quorum. Otherwise an ordered startup (node 2 once node
+//! 1 is healthy) would deadlock. A node is ready if it knows an active controller and is unfenced or, on the controller
+//! listener, is a member of the quorum.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,29 +21,28 @@ use super::session::{CLIENT_ID, client};
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
-    /// Ask whether it serves clients: it has caught up with its cluster, knows an active controller
-    /// and is not fenced.
+    /// Check readiness: the node has caught up with its cluster, knows an active controller and is not fenced.
     #[arg(long)]
     ready: bool,
-    /// The node to ask [default: the one that runs on this machine or in this container]. While it
-    /// waits for others, it answers on its controller listener only.
+    /// The node to check [default: the one on this machine or in this container]. While a node waits for its cluster,
+    /// only its controller listener responds.
     #[arg(short, long, visible_alias = "bootstrap-server", value_name = "HOST:PORT")]
     bootstrap: Option<String>,
-    /// How long to wait for the answer, in milliseconds.
+    /// Timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
 }
 
-/// What a node can be asked.
+/// The kind of health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Question {
-    /// Does it answer at all?
+    /// The node responds to requests.
     Alive,
-    /// Does it serve clients? Of a controller: does it take part in a quorum that has a leader?
+    /// A broker serves clients, or a controller is a member of a quorum that has a leader.
     Ready,
 }
 
-/// Why the answer is no.
+/// The reason why a health check failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unhealthy {
     #[error("{0}; specify the node with --bootstrap HOST:PORT")]
@@ -60,7 +59,7 @@ pub(super) enum Unhealthy {
     Fenced { address: String },
 }
 
-/// What a node that answers says.
+/// The result of a probe that reached the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Yes,
@@ -70,10 +69,7 @@ enum Verdict {
 }
 
 impl HealthArgs {
-    /// Asks once.
-    ///
-    /// # Errors
-    /// Why the answer is no, in one sentence.
+    /// Runs the check once. The error explains why the node is unhealthy.
     pub(super) fn run(&self) -> Result<(), Unhealthy> {
         let question = if self.ready { Question::Ready } else { Question::Alive };
         let (address, access) = match &self.bootstrap {
@@ -93,7 +89,7 @@ impl HealthArgs {
             Ok(Ok(Verdict::Yes)) => Ok(()),
             Ok(Ok(Verdict::NoController)) => Err(Unhealthy::NoController { address }),
             Ok(Ok(Verdict::Fenced)) => Err(Unhealthy::Fenced { address }),
-            // Nobody is there, or he does not let in whoever asks.
+            // The connection or the authentication failed.
             Ok(Err(ClientError::Unreachable { why, .. })) => {
                 Err(Unhealthy::NoAnswer { address, why: why.to_string() })
             }
@@ -113,8 +109,8 @@ impl Question {
         access: Access,
         patience: Duration,
     ) -> Result<Verdict, ClientError> {
-        // Whether it is alive everybody may ask, logged in or not; and a broker listens for clients only once it
-        // serves them.
+        // Liveness needs no authentication. Without credentials it also implies readiness, because a broker opens its
+        // client listeners only once it serves clients.
         let needs_login = self == Self::Ready && !access.is_stranger;
         let access = if needs_login { access } else { access.without_login() };
         let config = ClientConfig { security: access.security(), ..client(patience) };
@@ -142,8 +138,8 @@ async fn is_ready(node: &Client) -> Result<Verdict, ClientError> {
     if cluster.controller_id < 0 {
         return Ok(Verdict::NoController);
     }
-    // The brokers that are named are not fenced, and the controllers are members. No answer says which of them has
-    // given it, but each denies to be another one (KIP-1242).
+    // The response lists the unfenced brokers or the quorum members, but not which of them sent it. A node rejects an
+    // ApiVersions request that names another node ID (KIP-1242), so try each ID.
     for broker in cluster.brokers {
         let request = api_versions::Request {
             client_software_name: CLIENT_ID.into(),

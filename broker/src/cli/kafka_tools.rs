@@ -1,13 +1,11 @@
-//! Kafka's command line tools, for the compose files, health checks and scripts that call them.
+//! Drop-in replacements for Kafka's command line tools, for existing compose files, health checks and scripts.
 //!
-//! Called as `kafka-topics.sh`, by a link, or as `barnabas kafka-topics` this binary takes the options that stand there,
-//! prints to stdout what Kafka's tool prints and ends with the same exit code, in milliseconds. That holds for failures
-//! too, some of which Kafka's tools tell on stdout, or end well with. An option that is not here ends with a sentence
-//! that names the native command.
+//! When run through a link such as `kafka-topics.sh`, or as `barnabas kafka-topics`, the binary accepts the tool's
+//! options and produces the same stdout and exit code. That includes failures, some of which Kafka's tools print to
+//! stdout or exit 0 for. An unsupported option fails with a pointer to the native command.
 //!
-//! On purpose it differs in three things. Warnings that an option is deprecated, which Kafka's console tools mix with
-//! the records, are left out. What Kafka's tools list in any order is in order. And who produces hears by the exit code
-//! that records were lost.
+//! There are three deliberate differences. Deprecation warnings, which Kafka's console tools mix into the records, are
+//! omitted. Unordered listings are sorted. The producer's exit code reports lost records.
 
 mod acls;
 mod api_versions;
@@ -39,10 +37,10 @@ use clap::error::{ContextKind, ErrorKind};
 use super::KAFKA_VERSION;
 use super::failure::{self, Failure, Kind};
 
-/// A tool of Kafka's.
+/// An emulated Kafka tool.
 struct Tool {
     name: &'static str,
-    /// The command that does the same, and more.
+    /// The equivalent `barnabas` command.
     native: &'static str,
     run: fn(&Call) -> Result<(), Failure>,
 }
@@ -76,9 +74,9 @@ const TOOLS: &[Tool] = &[
     Tool { name: "kafka-topics", native: "topic", run: begin::<topics::Topics> },
 ];
 
-/// What a tool is asked for.
+/// The parsed options of a tool.
 trait Options: Parser {
-    /// Arguments as the parser reads them, where Kafka's tool means something by their order.
+    /// Rewrites the arguments before parsing, for tools in which their order matters.
     fn prepare(arguments: Vec<OsString>) -> Vec<OsString> {
         arguments
     }
@@ -86,14 +84,14 @@ trait Options: Parser {
     fn run(self) -> Result<(), Failure>;
 }
 
-/// One call of a tool.
+/// An invocation of a Kafka tool.
 pub(super) struct Call {
     tool: &'static Tool,
     arguments: Vec<OsString>,
 }
 
 impl Call {
-    /// A command line that calls one, by the name of the program or by its first word.
+    /// Recognizes a tool by the program name or the first argument.
     pub(super) fn of(words: &[OsString]) -> Option<Self> {
         let called = |word: &OsString| {
             let name = Path::new(word).file_name()?.to_str()?;
@@ -116,7 +114,7 @@ impl Call {
             false => (self.tool.run)(self),
         };
         failure::exit(ended.map_err(|failure| match failure.kind {
-            // The tools have one exit code for everything that is wrong.
+            // Kafka's tools use exit code 1 for all errors.
             Kind::Usage => Failure { kind: Kind::Failed, ..failure },
             Kind::Failed | Kind::Unhealthy | Kind::Closed => failure,
         }))
@@ -131,7 +129,7 @@ impl Call {
             {
                 format!("{name} does not support {argument} in Barnabas; {instead}")
             }
-            // It may be half a password.
+            // Do not print the argument, because it may be part of a password.
             (ErrorKind::UnknownArgument, _) => {
                 format!(
                     "{name} takes no positional arguments (quote values that contain spaces); {instead}"
@@ -150,7 +148,7 @@ impl Call {
 }
 
 impl std::fmt::Debug for Call {
-    /// The arguments may hold passwords.
+    /// Omits the arguments, which may contain passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ToolCall").field("tool", &self.tool.name).finish_non_exhaustive()
     }
@@ -162,7 +160,7 @@ fn begin<O: Options>(call: &Call) -> Result<(), Failure> {
     match O::try_parse_from(words) {
         Ok(options) => options.run(),
         Err(error) if error.use_stderr() => Err(call.misread(&error)),
-        // The help that was asked for.
+        // The user passed `--help`.
         Err(help) => say(&help.to_string()),
     }
 }
@@ -174,7 +172,7 @@ fn say(text: &str) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-/// What the cluster has said, without what it is about: Kafka's tools say that in other ways, or not.
+/// Strips the `subject: ` prefix from an error message, to match the output of Kafka's tools.
 fn plain(error: ClusterError, subject: &str) -> ClusterError {
     match error {
         ClusterError::Refused { code, message: Some(message) } => {

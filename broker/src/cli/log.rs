@@ -1,4 +1,4 @@
-//! `barnabas log`: looking into the files of logs.
+//! `barnabas log`: dumps and verifies log files.
 
 mod dump;
 mod verify;
@@ -7,20 +7,19 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-/// What to do with log files. Nothing here writes.
+/// Inspect log files. These commands are read-only.
 #[derive(Debug, Subcommand)]
 pub(super) enum LogCommand {
-    /// Show what files of a log directory hold, line by line.
+    /// Print the contents of files in a log directory.
     ///
-    /// Reads segments, indexes, producer snapshots, checkpoints and the small files, of Barnabas
-    /// and of Kafka, by their names. A damaged file is shown up to the damage; the exit code is 1
-    /// then. After a crash a segment is shown as the next start will find it: what only the journal
-    /// of its log directory holds is marked fromJournal.
+    /// Reads segments, indexes, producer snapshots, checkpoints and metadata files written by Barnabas or Kafka,
+    /// detecting the type by file name. A corrupt file is printed up to the corruption, and the exit code is 1. After a
+    /// crash, a segment is shown as recovery will restore it: data that is only in the journal is marked fromJournal.
     Dump(dump::DumpArgs),
-    /// Check every byte of a log directory, or of one partition's.
+    /// Check a log directory or partition directory for corruption.
     ///
-    /// Compares all checksums, orders, indexes and sums, and lists what is damaged, where, and what
-    /// helps. The exit code is 1 if anything is. It may run beside a broker.
+    /// Verifies all checksums, ordering and indexes, and lists each problem with its location and fix. The exit code is
+    /// 1 if there is any. It is safe to run while the broker is running.
     Verify(verify::VerifyArgs),
 }
 

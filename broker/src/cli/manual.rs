@@ -1,5 +1,4 @@
-//! What a system wants to know of the commands: completions for its shells, and manual pages. Both are made of the
-//! definitions that `--help` shows.
+//! Generates shell completions and man pages from the definitions behind `--help`.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -23,19 +22,20 @@ Example:
 #[derive(Debug, Args)]
 #[command(after_help = COMPLETIONS_EXAMPLES)]
 pub(super) struct CompletionsArgs {
+    /// The shell to generate completions for.
     shell: Shell,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = MAN_EXAMPLES)]
 pub(super) struct ManArgs {
-    /// Where the pages go. It is made if it is not there.
+    /// Output directory, which is created if necessary.
     directory: PathBuf,
 }
 
 impl CompletionsArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        // It takes a closed pipe for a reason to panic; memory is never closed.
+        // Buffer the script, because `clap_complete` panics on a closed pipe.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "barnabas", &mut script);
         Ok(io::stdout().write_all(&script)?)

@@ -1,4 +1,4 @@
-//! Commands that do one thing and end.
+//! Dispatches the commands that run to completion, as opposed to starting a node.
 
 use std::process::ExitCode;
 
@@ -6,7 +6,7 @@ use super::output::complain;
 use super::storage::StorageCommand;
 use super::{Command, failure};
 
-/// A command, with the variables of the process: those that name files of a node read them.
+/// A parsed command and the process's environment, which commands that load a node's config need.
 #[derive(Debug)]
 pub struct Once {
     pub(super) command: Command,
@@ -14,11 +14,11 @@ pub struct Once {
 }
 
 impl Once {
-    /// Does it. Whatever has failed is said on stderr.
+    /// Runs the command and prints any error to stderr.
     pub fn run(self) -> ExitCode {
         let Self { command, environment } = self;
         match command {
-            // Told apart from the others by what they need, before anything is parsed.
+            // Unreachable: `server` is parsed into `Invocation::Serve`.
             Command::Server(_) => ExitCode::FAILURE,
             Command::Health(check) => {
                 tell(check.run().map(|()| String::new()).map_err(|error| error.to_string()))

@@ -1,4 +1,4 @@
-//! What the commands that look at files write: lines of named values, as text or as JSON.
+//! Output helpers: lines of named values as text or JSON, messages on stderr, and sizes.
 
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, StdoutLock, Write};
@@ -6,11 +6,11 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 use protocol_codec::Uuid;
 use protocol_codec::json::JsonWriter;
 
-/// How lines are written.
+/// The output format of the file inspection commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
     Text,
-    /// One object a line.
+    /// One object per line.
     Json,
 }
 
@@ -20,15 +20,15 @@ impl Format {
     }
 }
 
-/// One value of a line.
+/// A field value in an output line.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
     Int(i64),
     Bool(bool),
     Text(String),
-    /// Shown as text where it is text.
+    /// Printed as text if it is valid UTF-8.
     Bytes(Vec<u8>),
-    /// JSON already, in either format.
+    /// Preformatted JSON, printed unchanged in both formats.
     Json(String),
     /// Headers of a record.
     Pairs(Vec<(Vec<u8>, Option<Vec<u8>>)>),
@@ -140,7 +140,7 @@ impl Value {
     }
 }
 
-/// A string where the bytes are text, otherwise an object with their base64.
+/// Writes a string for UTF-8, and otherwise an object with base64.
 fn json_bytes(bytes: &[u8], w: &mut JsonWriter) {
     match std::str::from_utf8(bytes) {
         Ok(text) => w.string(text),
@@ -153,7 +153,7 @@ fn json_bytes(bytes: &[u8], w: &mut JsonWriter) {
     }
 }
 
-/// Bytes on one line: text as it is, everything else as `\xNN`.
+/// Formats bytes on one line, escaping control characters and invalid UTF-8 as `\xNN`.
 pub(super) fn escaped(bytes: &[u8]) -> String {
     let mut out = String::new();
     for chunk in bytes.utf8_chunks() {
@@ -181,7 +181,7 @@ fn hex(bytes: &[u8], out: &mut String) {
     }
 }
 
-/// `name: value name: value`, as `kafka-dump-log` writes.
+/// Formats fields as `name: value name: value`, like `kafka-dump-log`.
 pub(super) fn text_line(fields: &Fields<'_>) -> String {
     let mut out = String::new();
     for (at, (name, value)) in fields.iter().enumerate() {
@@ -208,13 +208,13 @@ pub(super) fn stdout() -> BufWriter<StdoutLock<'static>> {
     BufWriter::with_capacity(64 << 10, io::stdout().lock())
 }
 
-/// Writes a sentence to standard error.
+/// Prints a message to stderr, prefixed with the program name.
 pub(super) fn complain(sentence: &str) {
-    // Nobody is left to be told if this fails.
+    // There is nowhere to report a failure to write to stderr.
     let _ = writeln!(io::stderr(), "barnabas: {sentence}");
 }
 
-/// How a command has ended, of which a part may have been to write to a pipe that was closed.
+/// Converts a command's result to an exit code. A closed stdout counts as success.
 pub(super) fn exit(result: io::Result<bool>) -> std::process::ExitCode {
     match result {
         Ok(true) => std::process::ExitCode::SUCCESS,
@@ -227,7 +227,7 @@ pub(super) fn exit(result: io::Result<bool>) -> std::process::ExitCode {
     }
 }
 
-/// A size for people: three digits and a unit.
+/// Formats a size with a binary unit, such as `1.5 KiB`.
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut value = bytes as f64;

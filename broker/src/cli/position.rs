@@ -1,4 +1,4 @@
-//! Places in partitions as people name them: `start`, `end`, an offset, a time, or so many records on or back.
+//! Parses position arguments: `start`, `end`, an offset, a time, or a relative number of records.
 
 use broker_client::admin::offsets::{At, Position};
 
@@ -19,8 +19,7 @@ pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position
     time.map_err(|why| Failure::usage(format!("{why}, start, end, or an offset")))
 }
 
-/// The same where only what has been written can be meant: of a time to come, as of an offset to come, nobody
-/// knows yet where it is.
+/// Like `parse`, but rejects a time in the future, whose offset is not known yet.
 pub(super) fn of_the_past(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
     match parse(text, zone, now_ms)? {
         Position::At(At::Time(time)) if time > now_ms => {

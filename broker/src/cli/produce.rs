@@ -1,4 +1,4 @@
-//! `barnabas produce`: writes what it reads to a topic. It ends well only if every record was acknowledged.
+//! `barnabas produce`: writes its input to a topic. It succeeds only if every record was acknowledged.
 
 pub(super) mod batches;
 pub(super) mod input;
@@ -38,40 +38,41 @@ const EXAMPLES: &str = "Examples:\n  echo 'Dear Mr. Land Surveyor' | barnabas pr
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ProduceArgs {
+    /// The topic to produce to.
     topic: String,
     /// Files to read [default: stdin].
     files: Vec<PathBuf>,
-    /// Take each file, or all of stdin, as one record.
+    /// Produce each file, or all of stdin, as a single record.
     #[arg(long)]
     whole: bool,
-    /// Lines are JSON objects as consume -o json writes them: value, and perhaps key, headers and timestamp.
+    /// Parse lines as JSON in the format of consume -o json: a value, and optionally key, headers and timestamp.
     #[arg(long, conflicts_with_all = ["whole", "key", "key_separator", "header", "empty_as_null"])]
     from_json: bool,
-    /// The key of all records.
+    /// The key for all records.
     #[arg(short, long, conflicts_with = "key_separator")]
     key: Option<String>,
-    /// What stands before this in a line is the record's key; a line without it is an error.
+    /// Split each line into key and value at this separator. A line without it is an error.
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "whole")]
     key_separator: Option<String>,
     /// A header for all records. May be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = parse::header)]
     header: Vec<(String, String)>,
-    /// An empty key or value is none at all, so that KEY: deletes KEY from a compacted topic.
+    /// Send empty keys and values as null, so that the line KEY: produces a tombstone for KEY.
     #[arg(short = 'Z', long)]
     empty_as_null: bool,
-    /// Lines are JSON, and written by the topic's schema (Avro, JSON Schema or Protobuf) in the schema registry here: the
-    /// newest of TOPIC-value, and keys by that of TOPIC-key if there is one.
+    /// Schema registry URL. Lines are JSON and are encoded (Avro, JSON Schema or Protobuf) with the latest schema of
+    /// the subject TOPIC-value, and keys with that of TOPIC-key if it exists.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
-    /// Write to this partition [default: what the key says, as with Kafka's clients].
+    /// Write to this partition [default: chosen by key, like Kafka's clients].
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
-    /// Write each record to the partition that its JSON names.
+    /// Write each record to the partition given in its JSON.
     #[arg(long, requires = "from_json", conflicts_with = "partition")]
     same_partitions: bool,
     #[command(flatten)]
     batches: BatchArgs,
-    /// Write no more than so many records a second.
+    /// Maximum records per second.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     #[command(flatten)]
@@ -106,7 +107,7 @@ impl ProduceArgs {
         }
         let mut input = Input::open(self.files.clone(), self.whole);
         let sent = self.send_all(&mut target, &mut input, parser).await;
-        // What was taken before something went wrong is written all the same.
+        // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;
         let done = if config.acks == Acks::Nobody { "sent" } else { "written" };
         let done =

@@ -1,4 +1,4 @@
-//! `barnabas quota`: how much users, clients and addresses may do, one operation a variant.
+//! `barnabas quota`: lists, sets and removes client quotas.
 
 use broker_client::admin::quotas;
 use broker_client::admin::quotas::{Entity, Match, Quota};
@@ -14,7 +14,7 @@ pub(super) enum QuotaCommand {
     /// List quotas.
     #[command(after_help = "Example:\n  barnabas quota list --user alice")]
     List(ListArgs),
-    /// Set quotas of users, clients, clients of a user, or addresses.
+    /// Set quotas for a user, a client ID, both together, or an IP address.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
     /// Remove quotas.
@@ -27,25 +27,25 @@ const SET_EXAMPLES: &str = "Examples:\n  barnabas quota set --user alice --produ
      --client-defaults --produce 1M\n      Set a default limit for each client ID that has no \
      quota of its own.";
 
-/// Whom it is about.
+/// The quota entity.
 #[derive(Debug, Args)]
 struct WhoArgs {
-    /// This user.
+    /// The quota of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Each user who has no quota of his own.
+    /// The default quota for each user.
     #[arg(long, conflicts_with = "user")]
     user_defaults: bool,
-    /// Clients with this client.id; with a user, his alone.
+    /// The quota of this client.id; with a user, only for that user's clients.
     #[arg(long, value_name = "ID")]
     client: Option<String>,
-    /// Each client.id that has no quota of its own.
+    /// The default quota for each client.id.
     #[arg(long, conflicts_with = "client")]
     client_defaults: bool,
-    /// This address.
+    /// The quota of this IP address.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
     ip: Option<String>,
-    /// Each address that has no quota of its own.
+    /// The default quota for each IP address.
     #[arg(long, conflicts_with_all = ["ip", "user", "user_defaults", "client", "client_defaults"])]
     ip_defaults: bool,
 }
@@ -73,19 +73,19 @@ pub(super) struct SetArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 struct LimitArgs {
-    /// Bytes a second that are written; 10M are 10 MiB.
+    /// Produce limit in bytes per second; 10M is 10 MiB.
     #[arg(long, value_name = "BYTES", value_parser = amount)]
     produce: Option<f64>,
-    /// Bytes a second that are read.
+    /// Fetch limit in bytes per second.
     #[arg(long, value_name = "BYTES", value_parser = amount)]
     consume: Option<f64>,
-    /// Time of a broker's threads that requests take, in percent of one thread.
+    /// Limit on request processing time, as a percentage of one broker thread.
     #[arg(long, value_name = "PERCENT")]
     requests: Option<f64>,
-    /// Partitions a second that are made or deleted.
+    /// Limit on partitions created or deleted per second.
     #[arg(long, value_name = "N")]
     mutations: Option<f64>,
-    /// Connections a second, of addresses.
+    /// Limit on new connections per second (IP addresses only).
     #[arg(long, value_name = "N")]
     connections: Option<f64>,
 }
@@ -102,7 +102,7 @@ pub(super) struct RemoveArgs {
     cluster: ClusterArgs,
 }
 
-/// A number of bytes, perhaps with K, M or G behind it.
+/// Parses a number of bytes with an optional K, M or G suffix.
 pub(super) fn amount(text: &str) -> Result<f64, String> {
     let (number, factor) = match text.char_indices().last() {
         Some((at, 'k' | 'K')) => (&text[..at], 1024.0),
@@ -117,7 +117,7 @@ pub(super) fn amount(text: &str) -> Result<f64, String> {
 }
 
 impl WhoArgs {
-    /// Kafka's words for what was said, each with the name; None stands for all that have none.
+    /// Returns each selected entity type with its name, where `None` is the default entity.
     fn parts(&self) -> Vec<(&'static str, Option<&str>)> {
         fn part<'a>(
             kind: &'static str,

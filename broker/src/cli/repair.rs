@@ -1,4 +1,4 @@
-//! `barnabas storage repair`.
+//! `barnabas storage repair`: repairs a log directory so that a broker can start with it.
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -13,19 +13,19 @@ use storage::inspect::repair::{Cut, LogRepair, PartitionRepair, Removal, Repair,
 
 #[derive(Debug, Args)]
 pub(super) struct RepairArgs {
-    /// A log directory.
+    /// The log directory to repair.
     dir: PathBuf,
-    /// Only says what would be done; changes nothing.
+    /// Show the repair plan without changing anything.
     #[arg(long)]
     dry_run: bool,
 }
 
 impl RepairArgs {
-    /// Does it. It says itself what has failed.
+    /// Runs the command and prints any error.
     pub(super) fn run(self) -> ExitCode {
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
         let mut out = io::stdout().lock();
-        // What our journal holds is older than what Kafka has written since.
+        // If Kafka has used the directory since, the journal is stale and must not be replayed.
         let ours = kafka_has_not_run_since(&*fs, &self.dir).map_err(|error| error.to_string());
         let repaired = ours.and_then(|()| {
             repair(&fs, &self.dir, self.dry_run, &mut out).map_err(|error| error.to_string())
@@ -34,7 +34,7 @@ impl RepairArgs {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::FAILURE,
             Err(error) => {
-                // Nobody is left to be told if this fails.
+                // There is nowhere to report a failure to write to stderr.
                 let _ = writeln!(io::stderr(), "barnabas: {error}");
                 ExitCode::FAILURE
             }
@@ -42,7 +42,7 @@ impl RepairArgs {
     }
 }
 
-/// Says what is wrong, mends it unless `dry_run`, and returns whether all is well then.
+/// Prints the repair plan and applies it unless `dry_run`. Returns whether the directory is then healthy.
 fn repair(
     fs: &Arc<dyn Fs>,
     dir: &Path,

@@ -1,5 +1,5 @@
-//! The node that runs on this machine or in this container, and where it listens: its process says
-//! how it was started, so its file and its `--override`s count, and not the variables of who asks.
+//! Finds the nodes that run on this machine or in this container. Each node's configuration is rebuilt from its own
+//! command line and environment in `/proc`, not from this command's environment.
 //!
 //! That configuration decides which files the command reads and where it sends a password, and any process can call
 //! itself `barnabas`. A process is therefore trusted only if it could read those files itself: it must have the same
@@ -18,27 +18,27 @@ use super::access::{Access, Asked};
 use super::health::Question;
 use super::{Cli, Command, Invocation, ServerArgs, as_text, invocation};
 
-/// A node that runs here.
+/// A running local node.
 struct Running {
     config: BrokerConfig,
-    /// Where it runs: names of its files may begin there.
+    /// The node's working directory, against which relative paths are resolved.
     directory: PathBuf,
 }
 
-/// What follows the first word of such a process.
+/// The arguments of `barnabas server`.
 #[derive(clap::Parser)]
 struct ServerLine {
     #[command(flatten)]
     args: ServerArgs,
 }
 
-/// The process of a node that runs here, and where it keeps its data.
+/// A local node's `/proc` directory and log directories.
 pub(super) struct Here {
     pub(super) process: PathBuf,
     pub(super) log_dirs: Vec<PathBuf>,
 }
 
-/// The nodes that run here and can be looked at.
+/// Returns the local nodes that can be inspected.
 pub(super) fn here(proc: &Path) -> Vec<Here> {
     let here = |node: Running| {
         let process = node.directory.parent()?.to_owned();
@@ -50,11 +50,10 @@ pub(super) fn here(proc: &Path) -> Vec<Here> {
     all(proc).unwrap_or_default().into_iter().flatten().filter_map(here).collect()
 }
 
-/// `host:port` at which the only node among the processes that `proc` shows answers this question, and how it
-/// gets in there itself.
+/// Returns the address and credentials for a health probe of the only local node.
 ///
 /// # Errors
-/// Why there is no such address.
+/// There is not exactly one local node, or its configuration cannot be used.
 pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access), String> {
     let mut nodes = nodes(proc)?;
     let node = nodes.pop().ok_or(NO_LOCAL_SERVER)?;
@@ -63,9 +62,9 @@ pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access
     }
     let controller = node.config.listeners.controller.first();
     let asked = match question {
-        // While a controller waits for the others, it answers on the quorum's listener alone.
+        // While a controller waits for its quorum, only its controller listener responds.
         Question::Alive => controller.or(node.of_nodes()),
-        // Who is only a controller has no other.
+        // A controller-only node has no other listener.
         Question::Ready => node.of_nodes().or(controller),
     };
     let asked = asked.ok_or("the node has no listener")?;
@@ -73,7 +72,7 @@ pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access
 }
 
 impl Running {
-    /// The listener by which brokers reach the node: there it would be let in itself.
+    /// Returns the inter-broker listener, for which the node has its own credentials.
     fn of_nodes(&self) -> Option<&Endpoint> {
         let Listeners { bound, inter_broker, .. } = &self.config.listeners;
         bound.iter().find(|endpoint| endpoint.name == *inter_broker).or(bound.first())
@@ -87,7 +86,7 @@ impl Running {
         Ok(Asked { address: reachable(at), access: self.access(at)?, tools: self.tools() })
     }
 
-    /// How Kafka's tools get in: by a listener that nodes do not keep to themselves, if there is one.
+    /// Returns the connection arguments for Kafka's tools, preferring a client listener over the inter-broker one.
     fn tools(&self) -> String {
         let Listeners { bound, inter_broker, .. } = &self.config.listeners;
         let of_clients = bound.iter().find(|endpoint| endpoint.name != *inter_broker);
@@ -99,14 +98,14 @@ impl Running {
     }
 }
 
-/// A node that is asked at this address: as itself, if it runs here, or else as anybody.
+/// Returns the target for an address, with a local node's credentials if the address is one of its listeners.
 pub(super) fn asked(proc: &Path, address: &str) -> Asked {
     let find = |node: &Running| {
         let Listeners { bound, controller, .. } = &node.config.listeners;
         let at = bound.iter().chain(controller).find(|endpoint| is_at(endpoint, address))?;
         Some(Asked { address: address.to_owned(), ..node.asked(at).ok()? })
     };
-    // Another one that cannot be looked at does not matter.
+    // Ignore other nodes that cannot be inspected.
     let here =
         all(proc).ok().and_then(|nodes| nodes.into_iter().flatten().find_map(|one| find(&one)));
     here.unwrap_or_else(|| Asked {
@@ -116,8 +115,8 @@ pub(super) fn asked(proc: &Path, address: &str) -> Asked {
     })
 }
 
-/// What helps a node that runs here and does not answer at any of these addresses: it serves nobody before most of the
-/// controllers are there.
+/// Returns advice if one of these addresses belongs to a local node that is waiting for a quorum, and therefore not
+/// serving clients yet.
 pub(super) fn waiting(proc: &Path, addresses: &[&str]) -> Option<String> {
     let nodes: Vec<Running> = all(proc).ok()?.into_iter().flatten().collect();
     let is_asked = |node: &&Running| {
@@ -134,7 +133,7 @@ pub(super) fn waiting(proc: &Path, addresses: &[&str]) -> Option<String> {
     })
 }
 
-/// Whether a listener of this machine is meant. Another name may lead elsewhere, where nobody is told a password.
+/// Returns whether `address` is this local listener. Other names may resolve elsewhere and must not get a password.
 fn is_at(endpoint: &Endpoint, address: &str) -> bool {
     const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
     const ALL: [&str; 3] = ["", "0.0.0.0", "::"];
@@ -144,10 +143,10 @@ fn is_at(endpoint: &Endpoint, address: &str) -> bool {
     is_own && port.parse() == Ok(endpoint.port)
 }
 
-/// Where the nodes here serve clients, if all are of one cluster: any one can tell of it.
+/// Returns the addresses of all local brokers.
 ///
 /// # Errors
-/// Why there is no such address.
+/// There is no local node, or the nodes belong to different clusters.
 pub(super) fn cluster(proc: &Path) -> Result<Vec<Asked>, String> {
     let nodes = nodes(proc)?;
     if nodes.is_empty() {
@@ -161,12 +160,12 @@ pub(super) fn cluster(proc: &Path) -> Result<Vec<Asked>, String> {
         let addresses = addresses.join(", ");
         return Err(format!("nodes of several clusters are running on this machine ({addresses})"));
     }
-    // No node is told the password of another.
+    // Each node is only sent its own credentials.
     let asked = listeners.into_iter().map(|(_, node, at)| node.asked(at));
     asked.collect()
 }
 
-/// Whether all list the same controllers. One that lists only itself counts where the others list it.
+/// Returns whether all nodes list the same voters. A standalone controller matches if the others list only it.
 fn are_one_cluster(nodes: &[Running]) -> bool {
     let configs = nodes.iter().map(|node| &node.config);
     let (alone, listing): (Vec<_>, Vec<_>) =
@@ -185,18 +184,18 @@ fn are_one_cluster(nodes: &[Running]) -> bool {
 const NO_LOCAL_SERVER: &str =
     "no barnabas server is running as this user in this mount and network namespace";
 
-/// The bits of a program that runs as its owner or group, whoever starts it.
+/// The setuid and setgid mode bits.
 const SET_ID_BITS: u32 = 0o6000;
 
 /// The links in `/proc/PID` that determine what a path or an address means to a process.
 const SHARED_CONTEXT: [&str; 3] = ["ns/mnt", "ns/net", "root"];
 
-/// What the nodes are configured to be that run here.
+/// Loads the configuration of every local node.
 fn nodes(proc: &Path) -> Result<Vec<Running>, String> {
     all(proc)?.into_iter().collect()
 }
 
-/// The same, with what is wrong with each by itself.
+/// Like `nodes`, with a separate result for each node.
 fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
     let processes = std::fs::read_dir(proc)
         .map_err(|error| format!("cannot list {}: {error}", proc.display()))?;
@@ -212,15 +211,15 @@ fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
     Ok(nodes.map(load).collect())
 }
 
-/// What a process was configured from, if it is a node.
+/// Returns a process's config sources, or `None` if it is not a trusted node.
 fn node(process: &Path) -> Option<Result<Sources, String>> {
-    // What ends meanwhile is none.
+    // The process may have exited in the meantime.
     let line = std::fs::read(process.join("cmdline")).ok()?;
     let words: Vec<&OsStr> = strings(&line).collect();
     if Path::new(words.first()?).file_name()? != "barnabas" {
         return None;
     }
-    // Other commands are many, and are no nodes: to read their words would take longer than most of them run.
+    // Skip other subcommands without parsing them, which would take longer than most of them run.
     let cli = match words.split_first()?.1 {
         [] => Cli { command: None },
         [command, ..] if *command == "server" => {
@@ -244,8 +243,8 @@ fn node(process: &Path) -> Option<Result<Sources, String>> {
     Some(Ok(sources))
 }
 
-/// Whether a process is of this user and was started by him: of a program that becomes root by itself anybody
-/// chooses the words and variables.
+/// Returns whether this user owns and started a process. Any user can choose the arguments and environment of a setuid
+/// program.
 fn is_heard(process: &Path) -> io::Result<bool> {
     let owner = process.metadata()?.uid();
     if owner != rustix::process::geteuid().as_raw() {
@@ -267,7 +266,7 @@ fn shares_context(process: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// The strings of a file in which each ends with a zero byte.
+/// Splits NUL-terminated strings.
 fn strings(bytes: &[u8]) -> impl Iterator<Item = &OsStr> {
     bytes
         .split_inclusive(|byte| *byte == 0)
@@ -296,7 +295,7 @@ mod tests {
 
     use super::*;
 
-    /// Adds a process to what stands in for `/proc`.
+    /// Adds a process to a fake `/proc`.
     fn process(proc: &Path, id: &str, line: &str, environment: &str) {
         let process = proc.join(id);
         std::fs::create_dir_all(process.join("cwd")).unwrap();
@@ -359,7 +358,7 @@ mod tests {
         cluster(proc).unwrap().into_iter().map(|asked| asked.address).collect()
     }
 
-    /// `sudo`, called barnabas, waits for a password as root.
+    /// For example, `sudo` runs as root under the name `barnabas` while it waits for a password.
     #[test]
     fn what_others_have_started_is_not_heard() {
         let proc = tempfile::tempdir().unwrap();
@@ -433,7 +432,7 @@ mod tests {
         let said = waiting(proc.path(), &["localhost:4"]).unwrap();
         assert!(said.ends_with("start the node at a:5 or c:5"), "{said}");
         assert_eq!(waiting(proc.path(), &["localhost:9092"]), None);
-        // Alone it waits for nobody.
+        // A single node does not wait for a quorum.
         process(proc.path(), "1", "barnabas", "");
         assert_eq!(waiting(proc.path(), &["localhost:9092"]), None);
     }

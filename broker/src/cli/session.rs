@@ -1,5 +1,4 @@
-//! What all commands have in common that work on a cluster: whom they ask, how long they wait for answers, and how
-//! they write what they were asked for.
+//! The connection, timeout and output options that all cluster commands share.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
@@ -17,42 +16,42 @@ use super::failure::Failure;
 use super::running;
 use super::zone::span_ms;
 
-/// How these commands call themselves.
+/// The client ID of the CLI.
 pub(super) const CLIENT_ID: &str = "barnabas-cli";
 
-/// Which cluster, and how to reach it.
+/// Options that select a cluster and the route to its brokers.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct ReachArgs {
     #[command(flatten)]
     nodes: NodesArgs,
-    /// Reach every broker where the first one was reached, whatever address it says: through one
-    /// tunnel or port-forward.
+    /// Connect to every broker at the bootstrap address, ignoring advertised addresses. Use this with a single tunnel
+    /// or port-forward.
     #[arg(long, conflicts_with = "map")]
     via_bootstrap: bool,
-    /// Reach the broker that says the first address at the second one. May be repeated.
+    /// Connect to the second address when a broker advertises the first. May be repeated.
     #[arg(long, value_name = "HOST:PORT=HOST:PORT", value_parser = mapped)]
     map: Vec<(Address, Address)>,
 }
 
-/// The same, with how long to wait for it.
+/// The connection options and a timeout.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct ClusterArgs {
     #[command(flatten)]
     reach: ReachArgs,
-    /// How long to wait for an answer, in milliseconds.
+    /// Request timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
 }
 
-/// How a command writes.
+/// The output format options.
 #[derive(Debug, Args)]
 pub(super) struct OutputArgs {
-    /// A table for people, or one JSON document for programs.
+    /// Output format: a table, or one JSON document.
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Output::Table)]
     output: Output,
-    /// The same as -o json.
+    /// Short for -o json.
     #[arg(long)]
     json: bool,
 }
@@ -63,14 +62,14 @@ pub(super) enum Output {
     Json,
 }
 
-/// What a command shows: the same as JSON, by its fields, and as text.
+/// Command output that can be printed as text or serialized as JSON.
 pub(super) trait Shown: Serialize {
-    /// Whole lines.
+    /// Returns the text form, ending with a newline.
     fn text(&self) -> String;
 }
 
 impl ClusterArgs {
-    /// Connects, does the work, and ends all connections.
+    /// Connects, runs `work` and closes all connections.
     pub(super) fn run<T>(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
@@ -79,7 +78,7 @@ impl ClusterArgs {
         runtime.block_on(self.work(work))
     }
 
-    /// The same for work that waits for stdin or stdout: the connections go on beside it.
+    /// Like `run`, but with worker threads, so that connections stay alive while `work` blocks on stdin or stdout.
     pub(super) fn run_beside<T>(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
@@ -100,7 +99,7 @@ impl ClusterArgs {
         }
     }
 
-    /// For how long an answer is waited for, and a broker that is away.
+    /// Returns how long to wait for a response or for an offline broker.
     pub(super) fn patience(&self) -> Duration {
         Duration::from_millis(self.timeout)
     }
@@ -120,12 +119,12 @@ impl ReachArgs {
         &self.nodes
     }
 
-    /// Whether brokers are reached where they say.
+    /// Returns whether brokers are reached at their advertised addresses.
     pub(super) fn follows_advertised(&self) -> bool {
         self.route() == Route::Advertised
     }
 
-    /// Connects to whichever of these nodes answers first.
+    /// Connects to whichever of these nodes responds first.
     pub(super) async fn connect(
         &self,
         asked: &[Asked],
@@ -155,12 +154,12 @@ fn seed(asked: &Asked) -> Result<Seed, Failure> {
     Ok(Seed { address, security: asked.access.clone().security() })
 }
 
-/// Does work that connects itself, when it has to.
+/// Runs `work`, which makes its own connections, on a new runtime.
 pub(super) fn run_apart<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
 }
 
-/// A client for one command: who refuses it is not asked again, who is silent is waited for as long as this.
+/// Returns the client config for one command: a refused connection is not retried, and requests time out.
 pub(super) fn client(patience: Duration) -> ClientConfig {
     ClientConfig {
         client_id: CLIENT_ID.into(),
@@ -183,7 +182,7 @@ impl OutputArgs {
         if self.json { Output::Json } else { self.output }
     }
 
-    /// Writes to stdout what was asked for.
+    /// Prints a value to stdout in the selected format.
     pub(super) fn show(&self, shown: &impl Shown) -> Result<(), Failure> {
         let text = match self.form() {
             Output::Table => shown.text(),
@@ -192,7 +191,7 @@ impl OutputArgs {
         Ok(io::stdout().write_all(text.as_bytes())?)
     }
 
-    /// Writes one of many looks: a terminal shows one at a time, a program reads a line for each.
+    /// Prints one update of `--watch`. A terminal is cleared first, and JSON is printed on a single line.
     pub(super) fn show_anew(&self, shown: &impl Shown) -> Result<(), Failure> {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();
@@ -206,7 +205,7 @@ impl OutputArgs {
     }
 }
 
-/// `key=value`, for options that take a config. Times that brokers count in ms may be written as `7d`.
+/// Parses a `key=value` config argument. For keys that end in `.ms`, durations such as `7d` are converted.
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => {

@@ -1,4 +1,4 @@
-//! `barnabas storage`: log directories as a whole.
+//! `barnabas storage`: operations on whole log directories.
 
 mod import;
 mod info;
@@ -12,34 +12,32 @@ pub(super) use import::ImportArgs;
 pub(super) use info::InfoArgs;
 pub(super) use only_voter::OnlyVoterArgs;
 
-/// What to do with log directories.
+/// Manage log directories.
 #[derive(Debug, Subcommand)]
 pub(super) enum StorageCommand {
-    /// Show what a log directory is and holds.
+    /// Show a log directory's identity, state and partitions.
     ///
-    /// Reads a little of each partition and changes nothing; it may run beside a broker. The
-    /// metadata of a stopped node is copied to the temporary directory to be read.
+    /// Reads only a small part of each partition and changes nothing, so it is safe while the broker is running. To
+    /// read a stopped node's metadata, it makes a copy in the temporary directory.
     Info(InfoArgs),
-    /// Take over the data of a stopped single-node Apache Kafka 4 (KRaft).
+    /// Import the data of a stopped single-node Apache Kafka 4 (KRaft) cluster.
     ///
-    /// Looks at everything first and changes nothing if anything stands against it. Then it writes
-    /// one folder, Barnabas's own metadata. Partition logs, groups and offsets are served where they
-    /// lie; Kafka's own metadata is only read.
+    /// Checks everything first and changes nothing if a check fails. It then writes one new directory with the Barnabas
+    /// metadata. Partition logs, groups and offsets are used in place, and Kafka's metadata is left unchanged.
     Import(ImportArgs),
-    /// Cut damaged logs off where the damage begins, and keep what is cut off.
+    /// Truncate corrupt logs at the first corruption, keeping a copy of the removed data.
     ///
-    /// For partitions that stay offline because something is damaged that was durable once. Nothing
-    /// is thrown away: what is cut off stays beside the log as SEGMENT.log.cut-POSITION. Only
-    /// files that are made anew from the log are removed. The broker must be stopped.
-    ///
-    /// Exit code 0: nothing was wrong, or all of it was repaired; 1: something is left, or, with
-    /// --dry-run, something would be done.
-    Repair(RepairArgs),
-    /// Have this node decide alone, because most voters of its cluster are gone for good.
-    ///
-    /// The last resort: what only the others had is lost, and the command says which partitions that
-    /// concerns. Afterwards start this node, and then new ones with empty directories, which it
-    /// fills. The others must never be started with their old directories again. This node must be
+    /// Use this for partitions that stay offline because durable data is corrupt. The truncated data is kept next to
+    /// the log as SEGMENT.log.cut-POSITION. Only files that can be rebuilt from the log are deleted. The broker must be
     /// stopped.
+    ///
+    /// The exit code is 0 if nothing was wrong or everything was repaired, and 1 if problems remain or --dry-run found
+    /// something to repair.
+    Repair(RepairArgs),
+    /// Make this node the only voter after permanently losing the majority of the quorum.
+    ///
+    /// This is a last resort: data that only the other nodes had is lost, and the command lists the affected
+    /// partitions. This node must be stopped. Afterwards, start it and then add new nodes with empty directories. Never
+    /// restart the other nodes with their old directories.
     OnlyVoter(OnlyVoterArgs),
 }

@@ -1,11 +1,11 @@
-//! Tables for people: columns as wide as what is in them, nothing to draw lines with.
+//! Formats plain-text tables with aligned columns and no borders.
 
 use std::fmt::Write as _;
 
 /// The cells of one line.
 pub(super) type Row = Vec<String>;
 
-/// Writes rows, the first of which names the columns.
+/// Writes a table whose first row is the heading.
 pub(super) fn table(out: &mut String, rows: &[Row]) {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let wide = |column: usize| {
@@ -21,7 +21,7 @@ pub(super) fn table(out: &mut String, rows: &[Row]) {
     }
 }
 
-/// The names of columns, as a row.
+/// Builds the heading row.
 pub(super) fn heading(names: &[&str]) -> Row {
     names.iter().map(|name| (*name).to_owned()).collect()
 }

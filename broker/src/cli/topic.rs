@@ -1,4 +1,4 @@
-//! `barnabas topic`: one file an operation.
+//! `barnabas topic`, with one file per subcommand.
 
 mod alter;
 mod create;
@@ -22,10 +22,10 @@ use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {
-    /// List the topics with their partitions and replicas.
+    /// List topics with their partition count and replication factor.
     #[command(after_help = "Example:\n  barnabas topic list -b kafka-1:9092")]
     List(ListArgs),
-    /// Show partitions, leaders, replicas, offsets, sizes, and what is set on a topic itself.
+    /// Show a topic's partitions, leaders, replicas, offsets, sizes and config overrides.
     #[command(after_help = "Example:\n  barnabas topic describe orders")]
     Describe(DescribeArgs),
     /// Create topics.
@@ -33,18 +33,18 @@ pub(super) enum TopicCommand {
         after_help = "Example:\n  barnabas topic create orders -p 12 --set retention.ms=86400000"
     )]
     Create(CreateArgs),
-    /// Give a topic more partitions, or other configs.
+    /// Add partitions to a topic or change its configs.
     #[command(
         after_help = "Example:\n  barnabas topic alter orders -p 24 --set cleanup.policy=compact"
     )]
     Alter(AlterArgs),
-    /// Delete topics with all that is in them.
+    /// Delete topics and all their records.
     #[command(after_help = "Example:\n  barnabas topic delete orders --dry-run")]
     Delete(DeleteArgs),
-    /// Show where partitions begin and end, and which offset a time stands for.
+    /// Show the start and end offsets of partitions, or the offsets for a time.
     #[command(after_help = "Example:\n  barnabas topic offsets orders --at 2026-12-17T10:00")]
     Offsets(OffsetsArgs),
-    /// Delete the records of a topic that come before a place.
+    /// Delete a topic's records before an offset or time.
     #[command(after_help = "Example:\n  barnabas topic trim orders --before -7d --dry-run")]
     Trim(TrimArgs),
 }
@@ -63,7 +63,7 @@ impl TopicCommand {
     }
 }
 
-/// `1 partition`, `3 partitions`.
+/// Formats a count as `1 partition` or `3 partitions`.
 fn counted(count: impl Into<i64>, what: &str) -> String {
     match count.into() {
         1 => format!("1 {what}"),
@@ -71,7 +71,7 @@ fn counted(count: impl Into<i64>, what: &str) -> String {
     }
 }
 
-/// How many bytes the leaders of its partitions hold, if all of them say so.
+/// Returns the total size on the partition leaders, if all sizes are known.
 fn sum_of_sizes(topic: &TopicDescription) -> Option<u64> {
     let bytes: Option<i64> = topic.partitions.iter().map(|one| one.size_bytes).sum();
     u64::try_from(bytes?).ok()

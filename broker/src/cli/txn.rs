@@ -1,4 +1,4 @@
-//! `barnabas txn`: transactions that are open, and ending those that do not end by themselves.
+//! `barnabas txn`: inspects transactions and aborts stuck ones.
 
 use broker_client::admin::topics;
 use broker_client::admin::transactions;
@@ -16,18 +16,18 @@ use super::zone::ZoneArgs;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TxnCommand {
-    /// List transactional ids, with the state of each.
+    /// List transactional IDs and their states.
     #[command(after_help = "Example:\n  barnabas txn list")]
     List(ListArgs),
-    /// Show the transaction of a transactional id, and its partitions.
+    /// Show the current transaction of a transactional ID and its partitions.
     #[command(after_help = "Example:\n  barnabas txn describe payments-1")]
     Describe(DescribeArgs),
-    /// Show where readers of what is committed wait, and for whose transaction.
+    /// List the open transactions that block read_committed consumers.
     ///
-    /// One that hangs is known to no coordinator any more: only txn abort --partition ends it.
+    /// A hanging transaction is unknown to its coordinator. Only txn abort --partition can end it.
     #[command(after_help = "Example:\n  barnabas txn open payments")]
     Open(OpenArgs),
-    /// Abort the transaction of a transactional id, and shut out its producer; or one that hangs in a partition.
+    /// Abort a transaction and fence its producer, or abort a hanging transaction in a partition.
     #[command(after_help = ABORT_EXAMPLES)]
     Abort(AbortArgs),
 }
@@ -58,7 +58,7 @@ pub(super) struct DescribeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct OpenArgs {
-    /// Only in these topics, or these partitions of them [default: all].
+    /// Topics or partitions to check [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
     topics: Vec<Chosen>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(super) struct AbortArgs {
     /// The transactional.id of the producer.
     #[arg(group = "which")]
     id: Option<String>,
-    /// What hangs in this partition.
+    /// Abort the hanging transactions in this partition.
     #[arg(long, group = "which", value_name = "TOPIC:N")]
     partition: Option<Chosen>,
     #[command(flatten)]
@@ -86,7 +86,7 @@ pub(super) struct AbortArgs {
     cluster: ClusterArgs,
 }
 
-/// Open transactions, with the zone for their times.
+/// Open transactions and the time zone for displaying them.
 #[derive(Debug, serde::Serialize)]
 #[serde(transparent)]
 struct Open {
@@ -165,7 +165,7 @@ impl AbortArgs {
             .await?
             .into_iter()
             .partition(|one| one.transactional_id.is_some());
-        // To end it in one partition would take half of what its producer commits afterwards.
+        // Aborting an active transaction in only one partition would break its atomicity.
         if let (Some(one), []) = (living.first(), &hanging[..]) {
             let id = one.transactional_id.as_deref().unwrap_or_default();
             return Err(Failure::new(format!(

@@ -1,4 +1,4 @@
-//! `barnabas user`: who logs in with a password that the cluster keeps, one operation a variant.
+//! `barnabas user`: manages SCRAM users.
 
 mod password;
 
@@ -18,16 +18,16 @@ use super::table::{heading, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// List the users with a password, and for which mechanisms.
+    /// List SCRAM users and their mechanisms.
     #[command(after_help = "Example:\n  barnabas user list")]
     List(ListArgs),
-    /// Add a user, who may then log in by SCRAM.
+    /// Add a SCRAM user.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Give a user another password.
+    /// Change a user's password.
     #[command(after_help = "Example:\n  barnabas user password alice --password-file new.txt")]
     Password(ChangeArgs),
-    /// Take the password from a user. What ACLs and quotas say of him stays.
+    /// Delete users' SCRAM credentials. Their ACLs and quotas are kept.
     #[command(after_help = "Example:\n  barnabas user remove alice --yes")]
     Remove(RemoveArgs),
 }
@@ -46,12 +46,12 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
-    /// His name, by which ACLs call him User:NAME.
+    /// The user name. The principal in ACLs is User:NAME.
     name: String,
-    /// For this mechanism alone [default: for both, so that any client gets in].
+    /// Only create a credential for this mechanism [default: both, so that any client can authenticate].
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Option<Mechanism>,
-    /// How often the password is hashed: more costs an attacker more, and each login.
+    /// Hash iterations. More make both password guessing and authentication slower.
     #[arg(long, value_name = "N", default_value_t = ITERATIONS)]
     iterations: NonZeroU32,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(super) struct AddArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// The user.
+    /// The user name.
     name: String,
     #[command(flatten)]
     password: PasswordArgs,
@@ -72,7 +72,7 @@ pub(super) struct ChangeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
-    /// The users.
+    /// The users to remove.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
     #[command(flatten)]
@@ -91,7 +91,7 @@ enum Mechanism {
     Sha512,
 }
 
-/// As Kafka's tools have it.
+/// The same default as Kafka's tools.
 const ITERATIONS: NonZeroU32 =
     NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).expect("the minimum is not zero");
 
@@ -140,7 +140,7 @@ impl AddArgs {
 }
 
 impl ChangeArgs {
-    /// For all mechanisms for which he has one, hashed as often as that.
+    /// Updates every mechanism that the user has, keeping its iteration count.
     fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
             let user = existing(&cluster, &self.name).await?;

@@ -1,7 +1,7 @@
-//! Which cluster a command asks, of all that was typed and that variables say.
+//! Selects the cluster for a command from its arguments and environment variables.
 //!
-//! What was typed counts before any variable. A profile belongs to its own cluster: who names another one by `-b` alone
-//! does not say the profile's password there.
+//! Arguments take precedence over variables. A profile belongs to its own cluster, so `-b` alone never sends the
+//! credentials of `BARNABAS_PROFILE` to another one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,21 +10,21 @@ use broker_config::env::{BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VA
 
 use super::access::NodesArgs;
 
-/// Nobody in particular: the nodes of this machine.
+/// The selected cluster. The default value means the local nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Whom {
-    /// These, whatever the file says.
+    /// Addresses that override those in the file.
     pub(super) addresses: Vec<String>,
-    /// How to get in, and where, if no address is named.
+    /// The client properties file, with credentials and possibly addresses.
     pub(super) file: Option<PathBuf>,
-    /// Those that count if the file names none either.
+    /// The addresses to use if the file has none either.
     otherwise: Vec<String>,
 }
 
-/// Puts together what was typed and what the variables say.
+/// Combines the arguments and environment variables.
 ///
 /// # Errors
-/// There is no such profile.
+/// The profile does not exist.
 pub(super) fn choose(
     typed: &NodesArgs,
     variable: impl Fn(&str) -> Option<String>,
@@ -53,7 +53,7 @@ pub(super) fn choose(
 }
 
 impl Whom {
-    /// The addresses, if the file has these settings.
+    /// Returns the addresses to use, given the file's properties.
     pub(super) fn addresses(&self, settings: &[(String, String)]) -> Option<Vec<String>> {
         let said = settings.iter().rev().find(|(key, _)| key == "bootstrap.servers");
         let said = said.map(|(_, value)| list(value)).unwrap_or_default();
@@ -67,7 +67,7 @@ fn list(addresses: &str) -> Vec<String> {
     addresses.map(str::to_owned).collect()
 }
 
-/// Where a profile lies.
+/// Returns the path of an existing profile.
 fn profile_file(name: &str, variable: impl Fn(&str) -> Option<String>) -> Result<PathBuf, String> {
     if name.contains('/') {
         return Err(format!("invalid profile name {name}; use --command-config for a file path"));
@@ -109,7 +109,7 @@ mod tests {
         nodes: NodesArgs,
     }
 
-    /// The addresses that count if a file says `bootstrap.servers=file:1`, and that file.
+    /// Returns the selected addresses and file name, assuming that the file has `bootstrap.servers=file:1`.
     fn chosen(home: &Path, words: &str, variables: &[(&str, &str)]) -> String {
         let typed = Line::parse_from(["x"].into_iter().chain(words.split_whitespace())).nodes;
         let variable = |name: &str| {

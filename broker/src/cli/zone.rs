@@ -1,4 +1,4 @@
-//! Times as people write and read them: always in one zone, which can be named, and to the millisecond.
+//! Parses and formats times with millisecond precision in a selectable time zone.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-/// The zone of all times of a command.
+/// The time zone of a command.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ZoneArgs {
-    /// The zone of all times that are read and written: utc, local or a name such as Europe/Prague.
+    /// Time zone for input and output: utc, local, or a name such as Europe/Prague.
     #[arg(long, value_name = "ZONE", default_value = "utc", value_parser = zone)]
     zone: TimeZone,
 }
@@ -22,7 +22,7 @@ impl Default for ZoneArgs {
 }
 
 impl ZoneArgs {
-    /// Milliseconds since 1970 as a time with its distance from UTC.
+    /// Formats milliseconds since the Unix epoch as a time with its UTC offset.
     pub(super) fn show(&self, ms: i64) -> String {
         let Ok(time) = Timestamp::from_millisecond(ms) else { return ms.to_string() };
         if self.zone == TimeZone::UTC {
@@ -31,8 +31,10 @@ impl ZoneArgs {
         time.to_zoned(self.zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
     }
 
-    /// `2026-12-17`, `2026-12-17T10:00`, with or without seconds and a zone of its own, `@` and milliseconds since
-    /// 1970, or `-10m` for ten minutes ago (s, m, h, d).
+    /// Parses a time into milliseconds since the Unix epoch.
+    ///
+    /// Accepts `2026-12-17`, `2026-12-17T10:00` with optional seconds and offset, `@` followed by milliseconds, or a
+    /// relative time such as `-10m` (units s, m, h and d).
     pub(super) fn read(&self, text: &str, now_ms: i64) -> Result<i64, String> {
         if let Some(ms) = text.strip_prefix('@') {
             return ms
@@ -54,12 +56,12 @@ impl ZoneArgs {
     }
 }
 
-/// A number with a unit, before now.
+/// Returns the time that lies the duration `ago` before now.
 fn before(ago: &str, now_ms: i64) -> Option<i64> {
     now_ms.checked_sub(span_ms(ago)?)
 }
 
-/// How many ms `7d`, `12h`, `30m` or `10s` are.
+/// Parses a duration such as `7d`, `12h`, `30m` or `10s` into milliseconds.
 pub(super) fn span_ms(text: &str) -> Option<i64> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let ms: i64 = match unit {

@@ -1,4 +1,4 @@
-//! `docs/CONFIGURATION.md`: every key with the texts that the broker itself shows, made from the one table of them.
+//! Generates `docs/CONFIGURATION.md` from the config table, with the same descriptions that the broker shows.
 
 use std::fmt::Write as _;
 
@@ -8,12 +8,12 @@ use broker_config::value::allowed;
 
 use super::{begun, compare};
 
-/// What the tables of a section say besides key, default, values and meaning.
+/// The extra column of a section's table, in addition to the key, default, values and description.
 #[derive(Clone, Copy)]
 enum Column {
-    /// Who may change it while the broker runs.
+    /// The dynamic update mode.
     Update,
-    /// The broker's keys that decide where a topic has none of its own.
+    /// The broker keys that provide the default for a topic config.
     BrokerKeys,
     None,
 }

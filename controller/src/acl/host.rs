@@ -1,11 +1,11 @@
-//! From where an access control entry counts: everywhere, one address, or a range in CIDR notation.
+//! The host of an ACL: the wildcard, one IP address, or a range in CIDR notation.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::WILDCARD;
 
-/// The host of an entry, read once.
+/// The parsed host of an ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostPattern {
     Any,
@@ -14,11 +14,11 @@ pub enum HostPattern {
         network: IpAddr,
         prefix_len: u8,
     },
-    /// What is no address. Kafka keeps such entries too, and they speak of nobody.
+    /// Not a valid address or range. Kafka also stores such ACLs, and they match no client.
     Nobody,
 }
 
-/// Why a range is none, in the words of the library that Kafka has read it with.
+/// An invalid CIDR range. The message matches that of the library that Kafka parses ranges with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidHost(String);
 
@@ -29,6 +29,7 @@ impl fmt::Display for InvalidHost {
 }
 
 impl HostPattern {
+    /// Parses the host of an ACL. A host that cannot be parsed matches no address.
     pub fn new(host: &str) -> Self {
         if host == WILDCARD {
             return Self::Any;
@@ -36,18 +37,22 @@ impl HostPattern {
         if host.contains('/') {
             return Self::range(host).unwrap_or(Self::Nobody);
         }
-        // Java names the interface of a link-local address, which no connection here does.
+        // Java appends the interface to a link-local address. Client addresses here never include it.
         let address = host.split('%').next().unwrap_or_default().parse::<IpAddr>();
         address.map_or(Self::Nobody, |address| Self::Address(address.to_canonical()))
     }
 
-    /// Reads `10.0.0.0/8` or `2001:db8::/32`. Bits of the address behind the prefix do not count.
+    /// Parses a range such as `10.0.0.0/8` or `2001:db8::/32`. Address bits beyond the prefix are ignored.
+    ///
+    /// # Errors
+    /// [`InvalidHost`] if `host` is not valid CIDR notation.
     pub fn range(host: &str) -> Result<Self, InvalidHost> {
         let (network, prefix_len) =
             if host.contains(':') { ipv6_range(host)? } else { ipv4_range(host)? };
         Ok(Self::Range { network, prefix_len })
     }
 
+    /// Returns whether the pattern matches `address`.
     pub fn contains(&self, address: IpAddr) -> bool {
         match *self {
             Self::Any => true,
@@ -79,7 +84,7 @@ fn ipv4_range(host: &str) -> Result<(IpAddr, u8), InvalidHost> {
         let fits = is_number && text.len() <= digits_max;
         fits.then(|| text.parse::<u16>().ok()).flatten().ok_or_else(unreadable)
     };
-    // Everything is read before anything is judged.
+    // Parse all numbers before checking their ranges, so that syntax errors take precedence.
     let parts = address.split('.').map(|part| number(part, 3)).collect::<Result<Vec<_>, _>>()?;
     let parts = <[u16; 4]>::try_from(parts).map_err(|_| unreadable())?;
     let prefix_len = number(prefix_len, 2)?;
@@ -146,7 +151,7 @@ mod tests {
         }
     }
 
-    /// What `CidrUtils` of Kafka 4.4.0 says.
+    /// The expected messages come from `CidrUtils` in Kafka 4.4.0.
     #[test]
     fn refusals_are_kafkas() {
         let cases = [

@@ -1,4 +1,4 @@
-//! What clients may use of the cluster: quotas that operators set (KIP-546).
+//! Commands that alter client quotas (KIP-546).
 
 use std::sync::Arc;
 
@@ -7,13 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::error::ApiError;
 use crate::image::client_quotas::QuotaEntity;
 
+/// An AlterClientQuotas request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AlterClientQuotas {
     pub alterations: Vec<QuotaAlteration>,
     pub validate_only: bool,
 }
 
-/// What changes for one entity: all of it, or nothing if any of it is wrong.
+/// The quota changes for one entity. If any of them is invalid, none is applied.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QuotaAlteration {
     pub entity: QuotaEntity,
@@ -21,6 +22,7 @@ pub struct QuotaAlteration {
     pub ops: Vec<(Arc<str>, Option<f64>)>,
 }
 
+/// The result of altering the quotas of one entity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QuotaAlterationResult {
     pub entity: QuotaEntity,

@@ -1,18 +1,21 @@
-//! Delegation tokens (KIP-48). Their secrets never come here: whoever takes a request has the key that they follow
-//! from, and says which token is meant. Principals are texts such as `User:alice`.
+//! Delegation token commands (KIP-48).
+//!
+//! Token HMACs never reach the controller: the broker that handles the request derives them from the secret key and
+//! passes the token ID. Principals are strings such as `User:alice`.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+/// A request to create a delegation token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateDelegationToken {
     pub owner: Arc<str>,
     pub requester: Arc<str>,
     pub renewers: Vec<Arc<str>>,
-    /// Nobody can prolong it beyond this.
+    /// The token cannot be renewed beyond this lifetime.
     pub max_lifetime_ms: i64,
-    /// How long it is valid unless it is renewed.
+    /// How long the token is valid unless it is renewed.
     pub expiry_time_ms: i64,
     #[serde(default)]
     pub requester_credential: RequesterCredential,
@@ -30,7 +33,7 @@ pub enum RequesterCredential {
     External,
 }
 
-/// Renews a token, shortens its life or ends it.
+/// A request to renew, expire or remove a delegation token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeDelegationToken {
     pub token_id: Arc<str>,
@@ -38,13 +41,14 @@ pub struct ChangeDelegationToken {
     pub change: TokenChange,
 }
 
+/// A change to the lifetime of a delegation token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenChange {
-    /// It is valid for another so long.
+    /// Extends the token by `period_ms`.
     Renew {
         period_ms: i64,
     },
-    /// It is valid for so long from now on: asked by who wants it to end sooner.
+    /// Makes the token expire `period_ms` from now, to shorten its lifetime.
     Expire {
         period_ms: i64,
     },

@@ -1,25 +1,26 @@
-//! What operators say about the feature levels of the cluster (KIP-584).
+//! Commands that update finalized feature levels (KIP-584).
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+/// An UpdateFeatures request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateFeatures {
     pub updates: Vec<FeatureUpdate>,
     pub validate_only: bool,
 }
 
-/// A feature shall be finalized at a level; level 0 disables it.
+/// Finalizes a feature at a level. Level 0 disables the feature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureUpdate {
     pub name: Arc<str>,
     pub level: i16,
-    /// `None` for a type that nobody knows.
+    /// `None` if the request has an unknown upgrade type.
     pub upgrade_type: Option<UpgradeType>,
 }
 
-/// Which way the level may go.
+/// The direction in which a feature level may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpgradeType {
     Upgrade,

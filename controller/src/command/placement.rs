@@ -1,4 +1,4 @@
-//! What operators say about who leads and where replicas lie.
+//! Commands for leader elections and partition reassignments.
 
 use std::sync::Arc;
 
@@ -6,38 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 
-/// Which election a request wants.
+/// The type of election in an ElectLeaders request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ElectionType {
-    /// The first replica leads, if it is in sync.
+    /// Elects the first replica if it is in sync.
     Preferred,
-    /// Anybody leads where nobody does, at the price of lost records.
+    /// Elects any replica of a leaderless partition, which can lose records.
     Unclean,
 }
 
-/// A partition as a request names it.
+/// Identifies a partition by topic name and index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PartitionRef {
     pub topic: Arc<str>,
     pub partition_id: i32,
 }
 
-/// Moves of replicas to other brokers (KIP-455).
+/// An AlterPartitionReassignments request (KIP-455).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterPartitionReassignments {
     pub reassignments: Vec<Reassignment>,
-    /// Otherwise a partition must get as many replicas as it has.
+    /// If false, the number of replicas of a partition must not change.
     pub allow_replication_factor_change: bool,
 }
 
-/// Where the replicas of a partition shall lie; the first one is preferred as leader.
+/// The target replicas of a partition. The first one is the preferred leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
     pub partition: PartitionRef,
-    /// `None` takes back the reassignment that is under way.
+    /// `None` cancels the ongoing reassignment.
     pub replicas: Option<Vec<i32>>,
 }
 
+/// The result of an election or reassignment for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionResult {
     pub partition: PartitionRef,

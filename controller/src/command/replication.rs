@@ -1,28 +1,28 @@
-//! What brokers and the controller tell each other about replicas: who is in sync, who lives.
+//! Replication state that brokers exchange with the controller: heartbeats, ISR changes and log reports.
 
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 
-/// What a broker wants of the controller, said with every heartbeat.
+/// The state that a broker requests with each heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrokerWish {
-    /// To serve clients, or to go on doing it.
+    /// The broker wants to start or continue serving clients.
     Serve,
-    /// To stop without anybody noticing: its partitions get other leaders first.
+    /// The broker requests a controlled shutdown: its leaderships are moved first.
     ShutDown,
     /// Moves the leaders like `ShutDown`, but keeps the broker unfenced so that it can redirect its clients.
     HandOver,
 }
 
-/// How the controller sees a broker after its heartbeat.
+/// The state of a broker on the controller after a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatState {
     /// Whether the broker has applied the metadata up to its own registration.
     pub caught_up: bool,
     pub fenced: bool,
-    /// Answers [`BrokerWish::ShutDown`]: nothing depends on the broker any more.
+    /// The response to [`BrokerIntent::ShutDown`]: no partition depends on the broker any longer.
     pub may_shut_down: bool,
 }
 
@@ -53,10 +53,9 @@ pub struct BypassLinks {
     pub waiting_leaders: Vec<i32>,
 }
 
-/// The in-sync replicas that the leader of a partition proposes.
+/// A new ISR proposed by the partition leader.
 ///
-/// The epochs are those of the registration that the leader knows: a proposal that is based on
-/// something older is refused.
+/// The epochs are those of the partition state that the leader knows. A proposal with a stale epoch is rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrChange {
     pub topic_id: Uuid,
@@ -70,19 +69,20 @@ pub struct IsrChange {
     pub flushed: bool,
 }
 
-/// A replica with the epoch in which its broker fetched (KIP-903): one that has restarted since may
-/// have lost what made it in sync.
+/// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost
+/// records and no longer be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSyncReplica {
     pub broker_id: i32,
     pub broker_epoch: i64,
 }
 
+/// The result of an ISR change for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrChangeResult {
     pub topic_id: Uuid,
     pub partition_id: i32,
-    /// NEW_LEADER_ELECTED says that the change was made, and ended the leadership of its sender.
+    /// `NEW_LEADER_ELECTED` means that the change was applied and that the sender is no longer the leader.
     pub result: Result<(), ApiError>,
 }
 
@@ -114,7 +114,7 @@ pub enum LogState {
     Offline,
 }
 
-/// How far a log reaches.
+/// The end position of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     /// The leader epoch of the last record, or -1 if the log has no records.

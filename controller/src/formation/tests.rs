@@ -1,11 +1,11 @@
-//! Starts as they happen: which nodes are up, which have lost their directory, who finds whom.
+//! Tests cluster bootstrap with different startup orders and wiped metadata directories.
 
 use protocol_codec::Uuid;
 
 use super::*;
 use crate::raft::mem_store::MemStore;
 
-/// Machines 1 to 3 with what lies on their disks; each is up or not.
+/// Simulated nodes 1 to 3 with their on-disk state. Each is either running or stopped.
 struct Machines {
     listed: Vec<i32>,
     by_id: BTreeMap<i32, Greeting>,
@@ -31,7 +31,7 @@ impl Machines {
             .insert(node_id, Greeting { from, belongs_to: None, member_of: None, has_logs: false });
     }
 
-    /// What this one decides, after greeting all that are up.
+    /// Returns the decision of a node after a handshake with all running nodes.
     fn decide(&self, node_id: i32) -> Result<Formation, FormationError> {
         let newcomer = Newcomer {
             me: self.by_id[&node_id].from,
@@ -44,7 +44,7 @@ impl Machines {
         newcomer.decide(&answered.map(|(id, greeting)| (*id, greeting.clone())).collect())
     }
 
-    /// Starts a machine, lets all decide until nothing changes, and says what this one waits for.
+    /// Starts a node and applies all decisions until nothing changes. Returns the node's action if it is still waiting.
     fn start(&mut self, node_id: i32) -> Option<Formation> {
         self.up.push(node_id);
         loop {
@@ -58,7 +58,7 @@ impl Machines {
             };
             let member_of = match decided {
                 Formation::Found(membership) => membership,
-                // Whoever has metadata fills it; it is a voter by then, or will be.
+                // A node with metadata replicates it to the joining node, which is or becomes a voter.
                 _ => self.known().unwrap(),
             };
             self.by_id.get_mut(&id).unwrap().member_of = Some(member_of);
@@ -97,7 +97,7 @@ fn new_nodes_found_one_cluster_in_whatever_order_they_start() {
     }
 }
 
-/// B was wiped while A held the newest data: B and C know of the cluster, so nothing new begins.
+/// Nodes 2 and 3 were wiped. They wait for node 1, which has the metadata, instead of creating a new cluster.
 #[test]
 fn empty_nodes_never_outvote_one_that_has_data() {
     let mut machines = Machines::new();
@@ -112,7 +112,7 @@ fn empty_nodes_never_outvote_one_that_has_data() {
     assert!(machines.by_id.values().all(|greeting| greeting.member_of.is_some()));
 }
 
-/// The founder itself comes back empty: it is lowest on the list, and still founds nothing.
+/// The wiped creator still has the lowest ID, but must not create another cluster.
 #[test]
 fn a_wiped_founder_joins_what_it_has_founded() {
     let mut machines = Machines::new();
@@ -124,7 +124,7 @@ fn a_wiped_founder_joins_what_it_has_founded() {
     assert_eq!(Ok(missing(&[2, 3]).unwrap()), machines.decide(1));
 }
 
-/// It had been found by the others, who wrote its cluster's id down, and filled nobody yet.
+/// The other nodes stored the cluster ID of a creator that was lost before it replicated any metadata.
 #[test]
 fn the_successor_of_a_lost_founder_takes_up_its_cluster() {
     let mut machines = Machines::new();
@@ -138,7 +138,7 @@ fn the_successor_of_a_lost_founder_takes_up_its_cluster() {
     assert_eq!(&*founded.cluster_id, "new-of-lost");
 }
 
-/// One node has run alone for a year; two more are listed and started before it.
+/// Two new nodes are added to the voter list of a single-node cluster and start before the existing node.
 #[test]
 fn a_single_node_grows_by_a_longer_list() {
     for old in 1..=3 {
@@ -154,8 +154,8 @@ fn a_single_node_grows_by_a_longer_list() {
     }
 }
 
-/// Names that do not resolve are nodes that do not answer; an address that leads to another node
-/// brings that node's greeting, and so nobody is counted twice.
+/// An unresolvable host counts as a missing node. An address that leads to another node returns that node's handshake,
+/// so no node is counted twice.
 #[test]
 fn a_node_that_answers_for_another_does_not_stand_for_it() {
     let mut machines = Machines::new();
@@ -228,8 +228,7 @@ fn a_store_says_which_cluster_it_belongs_to() {
     assert_eq!(membership(&store, me).unwrap(), Some(expected));
 }
 
-/// A broker that is no controller, or a controller that is new: whatever its id, the others do not wait
-/// for it and it founds nothing.
+/// Covers a broker-only node or a new controller. The voters do not wait for it, even if it has the lowest ID.
 #[test]
 fn who_is_not_listed_waits_for_those_who_are() {
     let mut machines = Machines::new();

@@ -1,5 +1,5 @@
-//! The voters' side of nodes that do not vote: what they get, and who they are. The leader knows them, since
-//! they ask it as long as it answers.
+//! The voter side of observer fetches: serves committed entries and tracks the observers. The leader knows all
+//! observers, because they fetch from it while it is reachable.
 
 use std::time::Duration;
 
@@ -18,8 +18,7 @@ use crate::raft::{snapshot, store};
 use crate::status::{ControllerState, QuorumStatus};
 
 impl ControllerHandle {
-    /// Answers a node that does not vote: what was committed after the last entry that it has, or
-    /// everything.
+    /// Handles an observer's fetch. Returns the committed entries after the observer's last one, or a snapshot.
     pub async fn serve_fetch(&self, request: Request) -> Response {
         if *self.state().borrow() != ControllerState::Ready || self.shared().is_bypassed() {
             let error_code = ErrorCode::NotLeaderOrFollower.code();
@@ -32,7 +31,7 @@ impl ControllerHandle {
         let from = Voter { node_id: request.from_node, directory_id: request.from_directory };
         self.shared().observers.lock().heard(from, last.index, Instant::now());
         let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
-        // Without news the answer says at least who leads.
+        // After a timeout the response still identifies the leader.
         let _news = tokio::time::timeout(wait, self.applied(last.index.saturating_add(1))).await;
         let status = self.quorum_status();
         let image = self.image();
@@ -44,7 +43,7 @@ impl ControllerHandle {
         };
         let committed = image.last_applied;
         if last.index > 0 && last.history() > committed.history() {
-            // This is the one of whom nobody should hear any more.
+            // This voter belongs to a history that an unsafe recovery has superseded.
             response.error_code = ErrorCode::NotLeaderOrFollower.code();
             return response;
         }
@@ -67,7 +66,7 @@ impl ControllerHandle {
             }
             Some(Rest::Parted) => response.error_code = ErrorCode::FencedLeaderEpoch.code(),
             Some(Rest::Truncated) | None => {
-                // It may be large; the runtime's other work goes on.
+                // The snapshot may be large, so encode it without blocking the runtime.
                 let encoded = tokio::task::spawn_blocking(move || snapshot::encode(&image)).await;
                 response.snapshot = encoded.ok().map(Into::into);
             }
@@ -81,7 +80,7 @@ impl ControllerHandle {
         entries.await.ok()
     }
 
-    /// Adds the observers to what the leader says of its quorum.
+    /// Adds the observers to a DescribeQuorum outcome.
     pub(crate) fn with_observers(&self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::DescribeQuorum(status) => Outcome::DescribeQuorum(self.observed(status)),
@@ -94,21 +93,20 @@ impl ControllerHandle {
             status.voters.iter().chain(&status.observers).map(|member| member.node_id).collect();
         let observers = self.shared().observers.lock();
         let others = observers.status(Instant::now());
-        // One that voted for a while is named once.
+        // A node that is both a member and a recent observer is listed once.
         status.observers.extend(others.filter(|other| !members.contains(&other.node_id)));
         status
     }
 }
 
-/// Whether what a node has heard to be committed is not in the log that is committed here: terms never fall
-/// along a log.
+/// Returns whether the observer's committed log has diverged from the local one. Terms never decrease along a log.
 fn has_parted(last: LogPosition, committed: LogPosition) -> bool {
     let is_older = last.history() < committed.history();
     last.index > 0 && (is_older || last.index >= committed.index && last.term < committed.term)
 }
 
-/// How long a voter may wait for something new before it answers.
+/// How long a voter may hold a fetch while there are no new entries.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// What a voter sends at a time; a single entry may be larger.
+/// The maximum size of a fetch response. A single entry may be larger.
 pub(crate) const BYTES_MAX: i32 = 1024 * 1024;

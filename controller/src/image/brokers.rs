@@ -15,36 +15,36 @@ pub struct BrokersImage {
     by_id: OrdMap<i32, Arc<BrokerRegistration>>,
 }
 
-/// One broker, as it registered itself.
+/// The registration of one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerRegistration {
     pub id: i32,
-    /// Rises with every registration; requests that carry an older one are stale.
+    /// Increases with every registration. Requests with an older epoch are stale.
     pub epoch: i64,
-    /// Drawn anew each time the broker's process starts.
+    /// A random ID that changes each time the broker process starts.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<BrokerEndpoint>,
     pub features: Vec<BrokerFeature>,
     pub rack: Option<Arc<str>>,
-    /// A fenced broker is not shown to clients, leads nothing and gets no new leaders.
+    /// A fenced broker is hidden from clients and cannot lead partitions.
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
-    /// The ids of its online log directories.
+    /// The IDs of the broker's online log directories.
     pub log_dirs: Vec<Uuid>,
 }
 
-/// An address under which a broker is reached, one for each listener.
+/// The advertised address of one listener of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerEndpoint {
     /// The listener's name.
     pub name: Arc<str>,
     pub host: Arc<str>,
     pub port: u16,
-    /// Kafka's number: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+    /// Kafka's protocol ID: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// The levels of a feature that a broker can work with.
+/// The range of levels that a broker supports for a feature.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerFeature {
     pub name: Arc<str>,
@@ -53,44 +53,44 @@ pub struct BrokerFeature {
 }
 
 impl BrokerRegistration {
-    /// The endpoint of a listener.
+    /// Returns the endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&BrokerEndpoint> {
         self.endpoints.iter().find(|endpoint| &*endpoint.name == listener)
     }
 
-    /// Whether it may lead and take new partitions.
+    /// Returns whether the broker may lead and host new partitions.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 }
 
 impl BrokersImage {
-    /// The broker of this id.
+    /// Returns the registration of a broker.
     pub fn get(&self, broker_id: i32) -> Option<&Arc<BrokerRegistration>> {
         self.by_id.get(&broker_id)
     }
 
-    /// All registered brokers by id.
+    /// Returns all registered brokers in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.by_id.values()
     }
 
-    /// The brokers that clients are told of.
+    /// Returns the unfenced brokers, which are the ones visible to clients.
     pub fn unfenced(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.iter().filter(|broker| !broker.fenced)
     }
 
-    /// Whether this broker may lead and take new partitions.
+    /// Returns whether the broker is registered and may lead and host new partitions.
     pub fn is_active(&self, broker_id: i32) -> bool {
         self.get(broker_id).is_some_and(|broker| broker.is_active())
     }
 
-    /// How many brokers are registered.
+    /// Returns the number of registered brokers.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether no broker is registered.
+    /// Returns whether no broker is registered.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

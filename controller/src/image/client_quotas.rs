@@ -1,58 +1,61 @@
-//! Quotas of clients: by user, client id, address, or a combination of them.
+//! Client quotas by user, client ID, IP address, or user and client ID together.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
-/// The types of which an entity is made.
+/// The entity type of user quotas.
 pub const USER: &str = "user";
+/// The entity type of client ID quotas.
 pub const CLIENT_ID: &str = "client-id";
+/// The entity type of IP address quotas.
 pub const IP: &str = "ip";
 
-/// What a quota is on.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum QuotaKey {
-    /// Bytes a second that a client produces.
+    /// Bytes produced per second.
     ProducerByteRate,
-    /// Bytes a second that it fetches.
+    /// Bytes fetched per second.
     ConsumerByteRate,
-    /// Processor time of its requests, in percent of one processor.
+    /// Request processing time, in percent of one CPU.
     RequestPercentage,
-    /// Partitions a second that it creates and deletes.
+    /// Partitions created and deleted per second.
     ControllerMutationRate,
-    /// Connections a second from one address.
+    /// New connections per second from one IP address.
     ConnectionCreationRate,
 }
 
-/// Whom a quota is for: pairs of a type (`user`, `client-id`, `ip`) and a name, sorted by type. A
-/// pair without a name stands for all that have no quota of their own.
+/// The subject of a quota: pairs of an entity type (`user`, `client-id`, `ip`) and a name, sorted by type. A pair
+/// without a name is the default for that type.
 pub type QuotaEntity = Vec<(Arc<str>, Option<Arc<str>>)>;
 
 /// The quotas of one entity, by key, such as `producer_byte_rate`.
 pub type Quotas = OrdMap<Arc<str>, f64>;
 
-/// The quota of one client, and who else uses it up.
+/// The quota that applies to a client, and the group of clients that share it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limit {
     pub share: Share,
     pub amount: f64,
 }
 
-/// Clients that are measured together: all of a user, all with a client id, or all of a user with a
-/// client id. The part that does not matter is empty.
+/// The clients whose usage counts against the same quota: those with the same user, the same client ID, or both. An
+/// unused part is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Share {
     pub user: Arc<str>,
     pub client_id: Arc<str>,
 }
 
-/// All quotas. An entity without any is not in it.
+/// All client quotas. Entities without quotas have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientQuotasImage {
     by_entity: OrdMap<QuotaEntity, Quotas>,
 }
 
 impl QuotaKey {
+    /// All quota keys.
     pub const ALL: [Self; 5] = [
         Self::ProducerByteRate,
         Self::ConsumerByteRate,
@@ -61,6 +64,7 @@ impl QuotaKey {
         Self::ConnectionCreationRate,
     ];
 
+    /// Returns Kafka's name for the key.
     pub fn name(self) -> &'static str {
         match self {
             Self::ProducerByteRate => "producer_byte_rate",
@@ -71,16 +75,17 @@ impl QuotaKey {
         }
     }
 
+    /// Parses Kafka's name for a key.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.name() == name)
     }
 
-    /// Whether it is for addresses. The others are for users and client ids.
+    /// Returns whether the key applies to IP addresses. The other keys apply to users and client IDs.
     pub fn is_of_ip(self) -> bool {
         self == Self::ConnectionCreationRate
     }
 
-    /// For a quota that must be a whole number: its type, as Kafka names it, and the largest value.
+    /// Returns the type name in Kafka's error messages and the maximum value, if the quota must be an integer.
     pub fn integer(self) -> Option<(&'static str, f64)> {
         match self {
             Self::ProducerByteRate | Self::ConsumerByteRate => Some(("a LONG", i64::MAX as f64)),
@@ -91,23 +96,23 @@ impl QuotaKey {
 }
 
 impl ClientQuotasImage {
-    /// What is set for exactly this entity.
+    /// Returns the quotas that are set for exactly this entity.
     pub fn of(&self, entity: &QuotaEntity) -> Option<&Quotas> {
         self.by_entity.get(entity)
     }
 
-    /// All entities that have quotas, in order.
+    /// Returns all entities that have quotas, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, &Quotas)> {
         self.by_entity.iter()
     }
 
-    /// Whether any entity has a quota of this key.
+    /// Returns whether any entity has a quota with this key.
     pub fn has(&self, key: QuotaKey) -> bool {
         self.by_entity.values().any(|quotas| quotas.contains_key(key.name()))
     }
 
-    /// What a client may use: of the quotas that match it the most specific one counts, in Kafka's order.
-    /// As in Kafka, only quotas of users apply to a client with an empty client ID.
+    /// Returns the most specific quota that matches a client, in Kafka's order of precedence. As in Kafka, only user
+    /// quotas apply to a client with an empty client ID.
     pub fn limit(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<Limit> {
         let has_client_id = !client_id.is_empty();
         let applies =
@@ -137,7 +142,7 @@ impl ClientQuotasImage {
         )
     }
 
-    /// Removing what is not there changes nothing, as in Kafka.
+    /// Sets or removes a quota. As in Kafka, removing a missing quota has no effect.
     pub(super) fn set(&mut self, entity: &QuotaEntity, key: &Arc<str>, value: Option<f64>) {
         let mut quotas = self.by_entity.get(entity).cloned().unwrap_or_default();
         match value {
@@ -161,7 +166,7 @@ mod tests {
         let key = QuotaKey::ProducerByteRate;
         let mut quotas = ClientQuotasImage::default();
         let part = |kind: &str, name: &str| (kind.into(), (!name.is_empty()).then(|| name.into()));
-        // From the least specific one up, each counts more than all before it.
+        // In order of increasing precedence, so each quota overrides all previous ones.
         for (amount, client_id, user, share) in [
             (1.0, Some(""), None, ("", "c")),
             (2.0, Some("c"), None, ("", "c")),

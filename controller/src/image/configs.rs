@@ -1,4 +1,4 @@
-//! Dynamic configs: what was set by a request, never defaults or what a properties file says.
+//! Dynamic configs, which are set by requests. Defaults and static configs are not stored here.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The estimated memory of one config, apart from its strings.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
-/// What kind of thing a config belongs to; the numbers are Kafka's.
+/// The type of a config resource. The discriminants are Kafka's resource type IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(i8)]
 pub enum ConfigResourceType {
@@ -18,7 +18,7 @@ pub enum ConfigResourceType {
     Group = 32,
 }
 
-/// A thing that has configs. The broker resource with the empty name is the default of all brokers.
+/// A resource that has configs. The broker resource with an empty name holds the cluster-wide defaults.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigResource {
     pub kind: ConfigResourceType,
@@ -28,7 +28,7 @@ pub struct ConfigResource {
 /// The configs of one resource, by name.
 pub type ResourceConfigs = OrdMap<Arc<str>, Arc<str>>;
 
-/// The dynamic configs of all resources. A resource without configs is not in it.
+/// The dynamic configs of all resources. Resources without configs have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     by_resource: OrdMap<ConfigResource, ResourceConfigs>,
@@ -37,7 +37,7 @@ pub struct ConfigsImage {
 }
 
 impl ConfigResourceType {
-    /// The type of Kafka's number, if it is one that is stored.
+    /// Converts Kafka's resource type ID. Returns `None` for types that are not stored in the metadata.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(ConfigResourceType::Topic),
@@ -48,27 +48,29 @@ impl ConfigResourceType {
         }
     }
 
-    /// Kafka's number.
+    /// Returns Kafka's resource type ID.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
 impl ConfigResource {
+    /// Creates a resource of any type.
     pub fn new(kind: ConfigResourceType, name: impl Into<Arc<str>>) -> Self {
         ConfigResource { kind, name: name.into() }
     }
 
+    /// Returns the resource of a topic.
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
         Self::new(ConfigResourceType::Topic, name)
     }
 
-    /// One broker.
+    /// Returns the resource of one broker.
     pub fn broker(broker_id: i32) -> Self {
         Self::new(ConfigResourceType::Broker, broker_id.to_string())
     }
 
-    /// The default of all brokers.
+    /// Returns the resource that holds the cluster-wide broker defaults.
     pub fn default_broker() -> Self {
         Self::new(ConfigResourceType::Broker, "")
     }
@@ -81,17 +83,17 @@ impl ConfigResource {
 }
 
 impl ConfigsImage {
-    /// The configs of a resource, if it has any.
+    /// Returns the configs of a resource, if it has any.
     pub fn of(&self, resource: &ConfigResource) -> Option<&ResourceConfigs> {
         self.by_resource.get(resource)
     }
 
-    /// One config of a resource.
+    /// Returns the value of one config of a resource.
     pub fn value(&self, resource: &ConfigResource, name: &str) -> Option<&Arc<str>> {
         self.of(resource)?.get(name)
     }
 
-    /// All resources that have configs, in order.
+    /// Returns all resources that have configs, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &ResourceConfigs)> {
         self.by_resource.iter()
     }

@@ -1,5 +1,4 @@
-//! The nodes of the metadata quorum apart from their part in it: where each one is, and what an
-//! operator has said about its vote.
+//! Controller registrations: the endpoint of each quorum node, and whether an operator added or removed its vote.
 
 use std::sync::Arc;
 
@@ -7,11 +6,11 @@ use imbl::OrdMap;
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
-/// What is known of one controller. It outlives its membership: who was removed stays out.
+/// The registration of one controller. It outlives the membership, so that a removed voter does not rejoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ControllerRegistration {
     pub id: i32,
-    /// Where it said it is; the configuration of the others goes first.
+    /// The endpoint that the node advertised. An address in the local configuration takes precedence.
     pub endpoint: Option<ControllerEndpoint>,
     pub standing: Standing,
 }
@@ -23,33 +22,36 @@ pub struct ControllerEndpoint {
     pub port: u16,
 }
 
-/// Whether a node shall vote.
+/// An operator's override of whether a node votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// If the configuration lists it.
+    /// The node votes if the configuration lists it.
     #[default]
     AsListed,
-    /// AddRaftVoter has named it with this directory: it votes, listed or not.
+    /// AddRaftVoter added the node with this directory ID. It votes regardless of the configuration.
     Added(Uuid),
-    /// RemoveRaftVoter has named it with this directory: it does not, listed or not.
+    /// RemoveRaftVoter removed the node with this directory ID. It does not vote regardless of the configuration.
     Removed(Uuid),
 }
 
-/// All controllers of which more is known than that they are members.
+/// The registrations of all controllers that have an endpoint or a voter override.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ControllersImage {
     by_id: OrdMap<i32, Arc<ControllerRegistration>>,
 }
 
 impl ControllersImage {
+    /// Returns the registration of a controller.
     pub fn get(&self, node_id: i32) -> Option<&ControllerRegistration> {
         self.by_id.get(&node_id).map(|registration| &**registration)
     }
 
+    /// Returns all registrations in node ID order.
     pub fn iter(&self) -> impl Iterator<Item = &ControllerRegistration> {
         self.by_id.values().map(|registration| &**registration)
     }
 
+    /// Returns the voter override of a node.
     pub fn standing(&self, node_id: i32) -> Standing {
         self.get(node_id).map_or(Standing::AsListed, |registration| registration.standing)
     }

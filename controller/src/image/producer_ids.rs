@@ -1,11 +1,11 @@
-//! Which producer ids have been given out.
+//! The state of producer ID allocation.
 
-/// The blocks of producer ids given to brokers so far.
+/// Tracks the producer ID blocks allocated to brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdsImage {
-    /// The first id of the next block; every id below it belongs to some broker.
+    /// The first ID of the next block. All lower IDs are allocated.
     pub next_producer_id: i64,
-    /// The broker that got the last block, -1 before the first block.
+    /// The broker that received the last block, or -1 before the first allocation.
     pub last_broker_id: i32,
     pub last_broker_epoch: i64,
 }

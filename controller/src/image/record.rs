@@ -12,54 +12,54 @@ use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredentia
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::VoterSet;
 
-/// One fact of the metadata log.
+/// One record of the metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetadataRecord {
-    /// The identity of the cluster; the first record of every log, never changed.
+    /// Sets the cluster ID. It is the first record of every log and never changes.
     ClusterId { cluster_id: Arc<str> },
-    /// Who takes part in the quorum. Stands in snapshots and in entries that change it, alone there.
+    /// Sets the quorum members. It appears in snapshots, and as the only record of a membership change entry.
     Voters(Arc<VoterSet>),
-    /// What is known of a controller besides, in place of what was known before.
+    /// Creates or replaces the registration of a controller.
     RegisterController(ControllerRegistration),
-    /// A feature is finalized at a level; level 0 removes it.
+    /// Finalizes a feature level. Level 0 removes the feature.
     FeatureLevel { name: Arc<str>, level: i16 },
-    /// A broker is registered, replacing an earlier registration of the same id.
+    /// Creates or replaces the registration of a broker.
     RegisterBroker(BrokerRegistration),
-    /// A broker is gone for good.
+    /// Removes the registration of a broker.
     UnregisterBroker { broker_id: i32, broker_epoch: i64 },
-    /// Parts of a broker's registration change.
+    /// Changes parts of a broker's registration.
     BrokerRegistrationChange(BrokerRegistrationChange),
-    /// A topic exists; its partitions follow in the same entry.
+    /// Creates a topic. Its partitions follow in the same entry.
     Topic { name: Arc<str>, topic_id: Uuid },
-    /// A topic, its partitions and its configs are gone.
+    /// Removes a topic with its partitions and configs.
     RemoveTopic { topic_id: Uuid },
     /// A topic with this ID was deleted earlier. Appears only in snapshots.
     DeletedTopic { topic_id: Uuid },
-    /// A partition is as given, whether it existed before or not.
+    /// Creates or replaces a partition.
     Partition { topic_id: Uuid, partition_id: i32, registration: PartitionRegistration },
-    /// Parts of a partition change; its partition epoch rises by one.
+    /// Changes parts of a partition and increments its partition epoch.
     PartitionChange(PartitionChange),
-    /// A config of a resource is set, or removed when the value is `None`.
+    /// Sets a config, or removes it if the value is `None`.
     Config { resource: ConfigResource, name: Arc<str>, value: Option<Arc<str>> },
-    /// All producer ids below `next_producer_id` have been given out, the last to this broker.
+    /// Records that all producer IDs below `next_producer_id` are allocated, the last block to this broker.
     ProducerIds { broker_id: i32, broker_epoch: i64, next_producer_id: i64 },
-    /// An access control entry exists.
+    /// Creates an ACL.
     AccessControlEntry(AccessControlEntry),
-    /// An access control entry is gone.
+    /// Removes an ACL.
     RemoveAccessControlEntry { id: Uuid },
-    /// A user's SCRAM credential is set, in place of an earlier one of the same mechanism.
+    /// Creates or replaces a user's SCRAM credential for one mechanism.
     UserScramCredential(ScramCredential),
-    /// A user's SCRAM credential is gone.
+    /// Removes a user's SCRAM credential.
     RemoveUserScramCredential { user: Arc<str>, mechanism: i8 },
-    /// A quota of a client entity is set, or removed when the value is `None`.
+    /// Sets a client quota, or removes it if the value is `None`.
     ClientQuota { entity: QuotaEntity, key: Arc<str>, value: Option<f64> },
-    /// A delegation token exists, or has new times.
+    /// Creates a delegation token or updates its expiry time.
     DelegationToken(DelegationToken),
-    /// A delegation token is gone.
+    /// Removes a delegation token.
     RemoveDelegationToken { token_id: Arc<str> },
 }
 
-/// What changes in a broker's registration; `None` leaves a part as it is.
+/// A change to a broker's registration. `None` leaves a field unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokerRegistrationChange {
     pub broker_id: i32,
@@ -69,9 +69,9 @@ pub struct BrokerRegistrationChange {
     pub log_dirs: Option<Vec<Uuid>>,
 }
 
-/// What changes in a partition; `None` leaves a part as it is.
+/// A change to a partition. `None` leaves a field unchanged.
 ///
-/// Naming a leader, even the same one, raises the leader epoch by one, as in Kafka.
+/// As in Kafka, setting a leader increments the leader epoch, even if it is the same leader.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PartitionChange {
     pub topic_id: Uuid,

@@ -1,7 +1,6 @@
-//! Who may do what: access control entries, SCRAM credentials, delegation tokens.
+//! Security metadata: ACLs, SCRAM credentials and delegation tokens.
 //!
-//! Numbers are Kafka's own codes: nothing here acts on them, so nothing here can misread them. Those of
-//! access control entries have their words in [`crate::acl`].
+//! Enumerations are stored as Kafka's numeric codes and are not interpreted here. [`crate::acl`] defines the ACL codes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ pub struct AccessControlEntry {
     pub binding: AclBinding,
 }
 
-/// What a user proves to know a password by (RFC 5802). There is one for each mechanism.
+/// A user's SCRAM credential for one mechanism (RFC 5802).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramCredential {
     pub user: Arc<str>,
@@ -33,7 +32,7 @@ pub struct ScramCredential {
     pub iterations: i32,
 }
 
-/// A delegation token. Its secret is not stored: it follows from the id and the cluster's key.
+/// A delegation token. Its HMAC is not stored, but derived from the token ID and the cluster's secret key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelegationToken {
     pub token_id: Arc<str>,
@@ -45,8 +44,8 @@ pub struct DelegationToken {
     pub expiration_timestamp_ms: i64,
 }
 
-/// Removed credentials that are remembered. One that is forgotten matters only if nodes still have its user in their
-/// settings.
+/// The maximum number of deleted credentials to remember. Dropping one matters only if its user is still in the
+/// configuration of a node.
 const REMOVED_MAX: usize = 100_000;
 
 /// The estimated memory of a delegation token, and of each principal in it, apart from the principals' names.
@@ -68,17 +67,17 @@ pub struct AclsImage {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScramImage {
     by_user: OrdMap<(Arc<str>, i8), Arc<ScramCredential>>,
-    /// What was removed and has not been made again.
+    /// The credentials that were deleted and not recreated.
     removed: OrdSet<(Arc<str>, i8)>,
-    /// How many credentials look alike, by mechanism.
+    /// The number of credentials with each mechanism and shape.
     shapes: OrdMap<(i8, ScramShape), usize>,
 }
 
-/// What a credential looks like to whoever names its user, but for what is random in it.
+/// The non-random properties of a credential that an unauthenticated client learns by sending the user name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ScramShape {
     pub iterations: i32,
-    /// `None`: the salt is a text as Kafka's tools make it, of 130 random bits in base 36.
+    /// `None` for a salt in the format of Kafka's tools: 130 random bits in base 36.
     pub salt_bytes: Option<usize>,
 }
 
@@ -92,16 +91,17 @@ pub struct DelegationTokensImage {
 }
 
 impl ScramCredential {
+    /// Returns the properties of this credential that an unauthenticated client can observe.
     pub fn shape(&self) -> ScramShape {
         let is_digit = |byte: &u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
-        // One in 36^4 is shorter.
+        // Only one in 36^4 of Kafka's salts is shorter.
         let is_kafkas = (22..=26).contains(&self.salt.len()) && self.salt.iter().all(is_digit);
         let salt_bytes = (!is_kafkas).then_some(self.salt.len());
         ScramShape { iterations: self.iterations, salt_bytes }
     }
 }
 
-/// Keys stay out of logs.
+/// Omits the keys and the salt, so that they never reach a log.
 impl fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramCredential")
@@ -112,7 +112,7 @@ impl fmt::Debug for ScramCredential {
     }
 }
 
-/// For whoever has entries and no metadata: they get numbers as ids.
+/// Builds an image from bindings that are not in the metadata, with sequential IDs.
 impl FromIterator<AclBinding> for AclsImage {
     fn from_iter<I: IntoIterator<Item = AclBinding>>(bindings: I) -> Self {
         let entry = |(number, binding): (u128, AclBinding)| {
@@ -124,12 +124,12 @@ impl FromIterator<AclBinding> for AclsImage {
 }
 
 impl AclsImage {
-    /// All entries, by id.
+    /// Returns all ACLs in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<AccessControlEntry>> {
         self.by_id.values()
     }
 
-    /// What was said before and is said no more, and what is said now and was not.
+    /// Returns the old and new entry of each ACL that changed since `previous`. `None` marks a creation or deletion.
     pub fn changes_since<'a>(
         &'a self,
         previous: &'a Self,
@@ -152,12 +152,12 @@ impl AclsImage {
 }
 
 impl ScramImage {
-    /// What is known of a user's password for this mechanism.
+    /// Returns a user's credential for a mechanism.
     pub fn get(&self, user: &str, mechanism: i8) -> Option<&Arc<ScramCredential>> {
         self.by_user.get(&(user.into(), mechanism))
     }
 
-    /// Users and mechanisms that `before` had and this has not.
+    /// Returns the users and mechanisms whose credentials were deleted since `before`.
     pub fn removed_since(&self, before: &Self) -> Vec<(Arc<str>, i8)> {
         let removed = before.by_user.diff(&self.by_user).filter_map(|item| match item {
             DiffItem::Remove(key, _) => Some(key.clone()),
@@ -166,30 +166,30 @@ impl ScramImage {
         removed.collect()
     }
 
-    /// All credentials, by user and mechanism.
+    /// Returns all credentials, ordered by user and mechanism.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<ScramCredential>> {
         self.by_user.values()
     }
 
-    /// All that a user has, by mechanism.
+    /// Returns all credentials of a user, ordered by mechanism.
     pub fn of_user(&self, user: &str) -> impl Iterator<Item = &Arc<ScramCredential>> {
         let user: Arc<str> = Arc::from(user);
         let range = (user.clone(), i8::MIN)..=(user, i8::MAX);
         self.by_user.range(range).map(|(_, credential)| credential)
     }
 
-    /// Whether the user had a credential for this mechanism and has lost it: a password that a node's settings have
-    /// for him is then no way back in.
+    /// Returns whether the user's credential for this mechanism was deleted. If so, a password for that user in a
+    /// node's configuration must not restore access.
     pub fn is_removed(&self, user: &str, mechanism: i8) -> bool {
         self.removed.contains(&(user.into(), mechanism))
     }
 
-    /// All credentials that were removed and not made again, by user and mechanism.
+    /// Returns the users and mechanisms whose credentials were deleted and not recreated.
     pub fn removed(&self) -> impl Iterator<Item = &(Arc<str>, i8)> {
         self.removed.iter()
     }
 
-    /// What credentials for this mechanism look like, each shape once.
+    /// Returns the distinct shapes of the credentials for a mechanism.
     pub fn shapes(&self, mechanism: i8) -> impl Iterator<Item = ScramShape> {
         let least = ScramShape { iterations: i32::MIN, salt_bytes: None };
         let from = self.shapes.range((mechanism, least)..);
@@ -205,8 +205,8 @@ impl ScramImage {
         }
     }
 
-    /// Removing what is not there takes nothing away, as in Kafka. It is remembered all the same: a snapshot has
-    /// nothing else to say it by.
+    /// Deletes a credential. As in Kafka, it need not exist. The deletion is still remembered, because this is how a
+    /// snapshot stores deleted credentials.
     pub(super) fn remove(&mut self, user: &Arc<str>, mechanism: i8) {
         let key = (user.clone(), mechanism);
         if let Some(before) = self.by_user.remove(&key) {
@@ -233,7 +233,7 @@ impl ScramImage {
 }
 
 impl DelegationToken {
-    /// Whether its time is over.
+    /// Returns whether the token is past its expiry time or its maximum lifetime.
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.max_timestamp_ms < now_ms || self.expiration_timestamp_ms < now_ms
     }
@@ -261,11 +261,12 @@ impl DelegationToken {
 }
 
 impl DelegationTokensImage {
+    /// Returns the token with this ID.
     pub fn get(&self, token_id: &str) -> Option<&Arc<DelegationToken>> {
         self.by_id.get(token_id)
     }
 
-    /// All tokens, by id.
+    /// Returns all tokens in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<DelegationToken>> {
         self.by_id.values()
     }
@@ -287,7 +288,7 @@ impl DelegationTokensImage {
         self.by_id.insert(token.token_id.clone(), Arc::new(token.clone()));
     }
 
-    /// Removing what is not there changes nothing, as in Kafka.
+    /// Removes a token. As in Kafka, removing a missing token has no effect.
     pub(super) fn remove(&mut self, token_id: &Arc<str>) {
         let Some(token) = self.by_id.remove(token_id) else { return };
         self.bytes -= token.size();

@@ -1,4 +1,4 @@
-//! Images: replay, snapshots of them, and what a delta says, against plain maps.
+//! Tests image replay, snapshots and deltas against a model of plain maps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::image::security::{AccessControlEntry, ScramCredential};
 use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::testing::arbitrary::related_record;
 
-/// Replays what can be replayed and checks that what cannot leaves an error, not a panic.
+/// Applies the valid records and skips the others, which must return an error rather than panic.
 fn replay_all(image: &MetadataImage, records: &[MetadataRecord]) -> MetadataImage {
     let mut image = image.clone();
     for record in records {
@@ -54,7 +54,7 @@ fn configs(image: &MetadataImage) -> BTreeMap<(ConfigResource, Arc<str>), Arc<st
     all
 }
 
-/// The keys whose values differ.
+/// Returns the keys whose values differ.
 fn changed<K: Ord + Clone, V: PartialEq>(
     old: &BTreeMap<K, V>,
     new: &BTreeMap<K, V>,
@@ -69,7 +69,7 @@ proptest! {
     ) {
         let old = Arc::new(replay_all(&MetadataImage::default(), &before));
         let new = replay_all(&old, &between);
-        // An id is never used again for another topic.
+        // A topic ID is never reused for another topic.
         let is_renamed = |topic: &Arc<TopicImage>| {
             new.topics.by_id(&topic.id).is_some_and(|now| now.name != topic.name)
         };
@@ -86,7 +86,7 @@ proptest! {
             .iter()
             .flat_map(|(topic, ids)| ids.iter().map(|id| (*topic, *id)))
             .collect();
-        // A topic never loses partitions but with all of them: its id is not used again.
+        // Partitions disappear only with their topic, whose ID is never reused.
         let after = partitions(&new);
         let mut changed_partitions = changed(&partitions(&old), &after);
         changed_partitions.retain(|key| after.contains_key(key));

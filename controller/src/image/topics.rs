@@ -1,7 +1,7 @@
-//! Topics and their partitions, by id and by name.
+//! Topics and their partitions, indexed by ID and by name.
 //!
-//! Invariants: every name leads to an id that has a topic of that name, and every topic is reached
-//! by its name; partitions of a topic are numbered from 0 without gaps.
+//! Invariants: the name index and the ID index contain the same topics, and the partitions of a topic are numbered from
+//! 0 without gaps.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use protocol_codec::Uuid;
 use super::ApplyError;
 use crate::image::record::PartitionChange;
 
-/// The leader of a partition that has none.
+/// The leader ID of a partition that has no leader.
 pub const NO_LEADER: i32 = -1;
 
-/// A partition was elected from its in-sync replicas and has nothing to recover.
+/// The leader recovery state after a clean election or a completed recovery (KIP-704).
 pub const LEADER_RECOVERED: i8 = 0;
 
-/// A partition was elected from elsewhere, and its leader has not said yet that it has recovered.
+/// The leader recovery state after an unclean election, until the leader reports that it has recovered (KIP-704).
 pub const LEADER_RECOVERING: i8 = 1;
 
-/// The directory of a replica whose broker has not said yet where it lies (KIP-858).
+/// The directory ID of a replica whose broker has not reported its log directory yet (KIP-858).
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::ZERO;
 
-/// The directory of a replica that its broker cannot find, though it may have had a log (KIP-858).
+/// The directory ID of a replica that its broker cannot find and that may have had a log (KIP-858).
 pub const LOST_DIRECTORY: Uuid = Uuid::ONE;
 
 /// The number of deleted topic IDs that the image keeps, 16 bytes each. A broker that was down for more
@@ -62,7 +62,7 @@ pub struct PartitionRegistration {
     pub eligible_leader_replicas: Vec<i32>,
     /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
     pub last_known_elr: Vec<i32>,
-    /// The broker that leads, or [`NO_LEADER`].
+    /// The ID of the leader, or [`NO_LEADER`].
     pub leader: i32,
     pub leader_recovery_state: i8,
     pub leader_epoch: i32,
@@ -70,12 +70,12 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
-    /// Whether this broker holds a replica.
+    /// Returns whether the broker hosts a replica.
     pub fn has_replica(&self, broker_id: i32) -> bool {
         self.replicas.contains(&broker_id)
     }
 
-    /// Whether this broker's replica has everything that is committed, as far as the metadata knows.
+    /// Returns whether the broker's replica is in the ISR or the ELR, and therefore has all committed records.
     pub fn is_safe(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
     }
@@ -91,18 +91,18 @@ impl PartitionRegistration {
         !self.eligible_leader_replicas.is_empty() || !self.last_known_elr.is_empty()
     }
 
-    /// How many in-sync replicas it takes to commit a record.
+    /// Returns the ISR size required to commit a record.
     pub fn in_sync_min(&self, min_insync_replicas: usize) -> usize {
         in_sync_min(min_insync_replicas, self.replicas.len(), self.adding_replicas.len())
     }
 
-    /// The directory that holds this broker's replica, if it has one.
+    /// Returns the log directory of the broker's replica, or `None` if the broker has no replica.
     pub fn directory(&self, broker_id: i32) -> Option<Uuid> {
         let index = self.replicas.iter().position(|replica| *replica == broker_id)?;
         self.directories.get(index).copied()
     }
 
-    /// This registration after a change.
+    /// Returns the registration that results from applying `change`.
     pub fn merged(&self, change: &PartitionChange) -> PartitionRegistration {
         fn pick<T: Clone>(changed: Option<&T>, current: &T) -> T {
             changed.unwrap_or(current).clone()
@@ -129,41 +129,41 @@ impl PartitionRegistration {
     }
 }
 
-/// `min.insync.replicas`, but never more than there are. Those that a reassignment is adding are not
-/// there yet: the partition goes on with the others until they are.
+/// Returns `min.insync.replicas`, capped at the number of replicas. Replicas that a reassignment is adding do not
+/// count, so that the partition stays writable while they catch up.
 pub(crate) fn in_sync_min(min_insync_replicas: usize, replicas: usize, adding: usize) -> usize {
     min_insync_replicas.min(replicas.saturating_sub(adding)).max(1)
 }
 
 impl TopicImage {
-    /// The partition of this number.
+    /// Returns the partition with this index.
     pub fn partition(&self, partition_id: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(usize::try_from(partition_id).ok()?)
     }
 
-    /// Partitions by number, from 0.
+    /// Returns the partitions in index order.
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = &Arc<PartitionRegistration>> {
         self.partitions.iter()
     }
 
-    /// Partitions with their numbers.
+    /// Returns the partitions with their indexes.
     pub fn numbered_partitions(&self) -> impl Iterator<Item = (i32, &Arc<PartitionRegistration>)> {
         (0..).zip(self.partitions.iter())
     }
 
-    /// How many partitions the topic has.
+    /// Returns the number of partitions.
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
 }
 
 impl TopicsImage {
-    /// The topic of this name.
+    /// Returns the topic with this name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.by_id.get(self.by_name.get(name)?)
     }
 
-    /// The topic of this id.
+    /// Returns the topic with this ID.
     pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
         self.by_id.get(id)
     }
@@ -185,34 +185,34 @@ impl TopicsImage {
         self.deleted.push_back(id);
     }
 
-    /// All topics in the order of their names.
+    /// Returns all topics in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
-    /// Topics whose name is not before `name`, in the order of their names.
+    /// Returns the topics in name order, starting at `name` (inclusive).
     pub fn from_name(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
         let start: (std::ops::Bound<&str>, std::ops::Bound<&str>) =
             (std::ops::Bound::Included(name), std::ops::Bound::Unbounded);
         self.by_name.range::<_, str>(start).filter_map(|(_, id)| self.by_id.get(id))
     }
 
-    /// How many topics there are.
+    /// Returns the number of topics.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is no topic.
+    /// Returns whether there are no topics.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// How many partitions all topics have together.
+    /// Returns the total number of partitions.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// An existing topic whose name collides with this one: metric names write '.' as '_'.
+    /// Returns an existing topic whose name collides with `name`. Metric names replace '.' with '_'.
     pub fn colliding(&self, name: &str) -> Option<&Arc<str>> {
         if !has_collision_chars(name) {
             return None;

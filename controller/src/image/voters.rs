@@ -1,32 +1,32 @@
-//! Who takes part in the metadata quorum.
+//! The members of the metadata quorum.
 
 use std::fmt;
 
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
-/// A member of the quorum. A node whose metadata directory was lost comes back as another one: it has
-/// forgotten for whom it voted.
+/// A member of the quorum. A node that loses its metadata directory returns as a different member, because it no longer
+/// knows how it voted.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Voter {
     pub node_id: i32,
-    /// The id of the directory that holds its metadata, never used twice.
+    /// The unique ID of the node's metadata directory.
     pub directory_id: Uuid,
 }
 
-/// Those who vote, and those who are about to. Empty only before a node knows its cluster.
+/// The voters and learners of the quorum. It is empty only before a node knows its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
     pub voters: Vec<Voter>,
-    /// While the voters change: who voted before. Nothing is decided without a majority of these too.
+    /// The previous voters during joint consensus. Commits also need a majority of them.
     pub outgoing: Vec<Voter>,
-    /// They get everything and vote for nothing.
+    /// The members that replicate the log but do not vote.
     pub learners: Vec<Voter>,
 }
 
-/// As Kafka writes a replica of the quorum.
+/// Uses the format of Kafka's `ReplicaKey`.
 impl fmt::Display for Voter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ReplicaKey(id={}, directoryId={})", self.node_id, self.directory_id)
@@ -34,7 +34,7 @@ impl fmt::Display for Voter {
 }
 
 impl Voter {
-    /// Raft's id of it. Raft takes 0 for nobody.
+    /// Returns the member's raft ID. It is never 0, which raft reserves as the invalid ID.
     pub(crate) fn raft_id(&self) -> u64 {
         const NEVER_ZERO: u64 = 1 << 63;
         let [a, b, c, d, e, f, g, h, ..] = *self.directory_id.as_bytes();
@@ -43,25 +43,27 @@ impl Voter {
 }
 
 impl VoterSet {
-    /// A quorum of these alone.
+    /// Creates a quorum with these voters and no learners.
     pub fn of(voters: Vec<Voter>) -> Self {
         VoterSet { voters, ..VoterSet::default() }
     }
 
+    /// Returns whether there are no voters.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()
     }
 
-    /// Everybody who takes part, in whatever way. Who votes before and after a change comes twice.
+    /// Returns the voters, outgoing voters and learners. During joint consensus a voter can appear twice.
     pub fn members(&self) -> impl Iterator<Item = &Voter> {
         self.voters.iter().chain(&self.outgoing).chain(&self.learners)
     }
 
+    /// Returns whether `voter` is a voter, an outgoing voter or a learner.
     pub fn is_member(&self, voter: &Voter) -> bool {
         self.members().any(|member| member == voter)
     }
 
-    /// Whether this one decides alone.
+    /// Returns whether `voter` is the only voter.
     pub fn is_sole_voter(&self, voter: &Voter) -> bool {
         self.voters == [*voter] && self.outgoing.is_empty()
     }

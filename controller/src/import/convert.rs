@@ -1,4 +1,4 @@
-//! One record of Kafka's as one of ours.
+//! Converts Kafka's metadata records to [`MetadataRecord`]s.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionCh
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::topics::{PartitionRegistration, UNASSIGNED_DIRECTORY};
 
-/// A leader that a change does not name.
+/// The leader ID in a `PartitionChangeRecord` that leaves the leader unchanged.
 const NO_LEADER_CHANGE: i32 = -2;
-/// A recovery state that a change does not name.
+/// The value in a `PartitionChangeRecord` that leaves the leader recovery state unchanged.
 const NO_RECOVERY_CHANGE: i8 = -1;
 
-/// `None` for what needs no record of ours.
+/// Converts one record. Returns `None` if it needs no equivalent.
 pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, TakeoverError> {
     use KafkaMetadata as K;
     Ok(Some(match record {
@@ -124,8 +124,8 @@ fn fenced(broker_id: i32, broker_epoch: i64, fenced: bool) -> MetadataRecord {
     })
 }
 
-/// In `fenced`, 1 fences, -1 unfences and 0 changes nothing; nobody leaves a controlled shutdown
-/// but by a new registration. Directories are given only where they have changed.
+/// In `fenced`, 1 fences, -1 unfences and 0 changes nothing. Only a new registration ends a controlled shutdown. The
+/// log directories are present only if they changed.
 fn registration_change(change: BrokerRegistrationChangeRecord) -> MetadataRecord {
     let flag = |code: i8| match code {
         0 => None,
@@ -140,7 +140,7 @@ fn registration_change(change: BrokerRegistrationChangeRecord) -> MetadataRecord
     })
 }
 
-/// Before Kafka 3.7 directories were not told.
+/// Records from before Kafka 3.7 have no directories.
 fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
     let mut directories = partition.directories;
     directories.resize(partition.replicas.len(), UNASSIGNED_DIRECTORY);

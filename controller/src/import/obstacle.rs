@@ -1,4 +1,4 @@
-//! What in Kafka's metadata one node of ours cannot take over, each with what to do about it.
+//! Finds the conditions in Kafka's metadata that prevent an import into a single node.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::image::features::METADATA_VERSION;
 use crate::image::topics::PartitionRegistration;
 use crate::state::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 
-/// A migration from ZooKeeper that has neither not begun (0) nor ended (3 and above).
+/// The states of a ZooKeeper migration in progress. 0 means not started, and 3 or above means finished.
 const ZK_MIGRATION_UNDER_WAY: std::ops::RangeInclusive<i8> = 1..=2;
 
-/// One reason against a take-over. The text is one sentence for the user, with the remedy.
+/// A condition that prevents an import. Each message includes the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error(
@@ -79,7 +79,7 @@ pub enum Obstacle {
     Contradiction(TakeoverError),
 }
 
-/// Everything that stands against it, in a stable order.
+/// Returns all import blockers in a stable order.
 pub(super) fn find(takeover: &Takeover, node_id: i32, is_unused: bool) -> Vec<Obstacle> {
     let mut found = Vec::new();
     features(takeover, &mut found);
@@ -88,7 +88,7 @@ pub(super) fn find(takeover: &Takeover, node_id: i32, is_unused: bool) -> Vec<Ob
         let is_alone = if takeover.has_dynamic_voters {
             voters.iter().eq([&node_id])
         } else {
-            // The configuration names the voters.
+            // A static quorum lists its voters in the configuration.
             voters.is_empty()
         };
         found.extend((!is_alone).then_some(Obstacle::FormattedForOthers(node_id)));
@@ -126,7 +126,7 @@ fn cluster(takeover: &Takeover, node_id: i32, found: &mut Vec<Obstacle>) {
     if ZK_MIGRATION_UNDER_WAY.contains(&takeover.zk_migration_state) {
         found.push(Obstacle::ZkMigration);
     }
-    // The record that names the voters may have gone with the segments that a snapshot covers.
+    // The record that lists the voters may have been deleted with the segments that a snapshot covers.
     let known = if takeover.voters.is_empty() { &takeover.controllers } else { &takeover.voters };
     let voters: Vec<i32> = known.iter().copied().collect();
     if voters.is_empty() {

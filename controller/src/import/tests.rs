@@ -1,4 +1,4 @@
-//! Kafka's records become ours; what cannot be taken over is named.
+//! Tests the conversion of Kafka's metadata records and the detection of import blockers.
 
 use protocol_codec::Uuid;
 use protocol_codec::data::LeaderChangeMessage;
@@ -62,7 +62,7 @@ fn voters(ids: &[i32]) -> QuorumRecord {
     QuorumRecord::LeaderChange(LeaderChangeMessage { voters, ..Default::default() })
 }
 
-/// One node that can be taken over, and what comes after.
+/// Returns an importer that has replayed an importable single-node cluster, followed by `more`.
 fn node_and(more: Vec<KafkaMetadata>) -> Takeover {
     let mut takeover = Takeover::default();
     takeover.quorum(&voters(&[1]));
@@ -228,7 +228,7 @@ fn what_older_kafkas_wrote_is_understood() {
     assert!(topic.partition(0).unwrap().eligible_leader_replicas.is_empty());
 }
 
-/// As a clean stop of Kafka 4 leaves every partition of a single node.
+/// A clean shutdown of Kafka 4 leaves every partition of a single node in this state.
 #[test]
 fn the_only_eligible_leader_is_in_sync() {
     let record = |elr: &[i32], last_known: &[i32]| {
@@ -244,7 +244,7 @@ fn the_only_eligible_leader_is_in_sync() {
     let partition = image.topics.by_name("t").unwrap().partition(0).unwrap().clone();
     assert_eq!(partition.isr, [1]);
     assert!(partition.eligible_leader_replicas.is_empty());
-    // The last known leader may lack something: that is for Kafka to decide.
+    // The last known leader may be missing records, so Kafka must resolve this.
     let lost = Obstacle::NotInSync { topic: "t".into(), partition: 0 };
     assert_eq!(refused(node_and(vec![record(&[], &[1])])), [lost]);
 }
@@ -314,11 +314,10 @@ mod written {
     use crate::raft::sled_store::{METADATA_DIR, SledStore};
     use crate::testing::{block_on, register_and_unfence, start_alone};
 
-    /// What a node finds that starts on what was written.
     #[test]
     fn a_node_goes_on_with_the_image() {
         let dir = tempfile::tempdir().unwrap();
-        // A crash of an earlier attempt left this.
+        // Simulates the leftovers of an earlier attempt that crashed.
         std::fs::create_dir(dir.path().join("__cluster_metadata-2")).unwrap();
         std::fs::write(dir.path().join("__cluster_metadata-2/rest"), "x").unwrap();
         let taken = taken(vec![config("retention.ms", Some("1"))]);

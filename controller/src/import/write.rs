@@ -1,4 +1,4 @@
-//! Making an image the metadata of a node, in one step.
+//! Atomically writes an imported image as the metadata of a node.
 
 use std::fs::File;
 use std::io::Write;
@@ -11,13 +11,16 @@ use crate::raft::sled_store::{METADATA_DIR, SledStore, files};
 use crate::raft::snapshot;
 use crate::raft::store::{RaftStore, StoreError};
 
-/// Where the metadata is made before it gets its name. Kafka passes over a folder that is named
-/// like a partition of its metadata topic, so what a crash leaves here does not keep it from
-/// starting; and we take such a folder for no metadata at all.
+/// The directory in which the metadata is written before it is renamed. Kafka ignores directories named like a
+/// partition of its metadata topic, so leftovers of a crash do not prevent it from starting. Barnabas ignores this
+/// directory too.
 const UNFINISHED_DIR: &str = "__cluster_metadata-2";
 
-/// Writes the image as the metadata in this directory, which must have none, and a file beside it.
-/// All is there and durable when this returns, or nothing is.
+/// Writes the image and one additional file as the metadata of `metadata_log_dir`, which must not have metadata yet.
+/// The write is atomic and durable.
+///
+/// # Errors
+/// [`StoreError`] if an I/O operation fails.
 pub fn write(
     metadata_log_dir: &Path,
     image: &MetadataImage,

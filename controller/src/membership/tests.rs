@@ -1,11 +1,11 @@
-//! The steps from one quorum to another, as tables.
+//! Tests the steps that change the quorum membership.
 
 use protocol_codec::Uuid;
 
 use super::*;
 use crate::image::controllers::ControllerRegistration;
 
-/// Voter `n` of the life `life`: a node that lost its directory is in its next life.
+/// Returns a voter whose directory ID depends on `generation`, which increases when a node loses its directory.
 fn voter(node_id: i32, life: u8) -> Voter {
     let mut directory = [life; 16];
     directory[0] = u8::try_from(node_id).unwrap();
@@ -25,12 +25,12 @@ fn view(members: &[i32], listed: &[i32]) -> View {
     }
 }
 
-/// What an operator has said of a node.
+/// Records an operator's voter override for a node.
 fn say(view: &mut View, id: i32, standing: Standing) {
     view.controllers.register(&ControllerRegistration { id, endpoint: None, standing });
 }
 
-/// Takes steps until there is none left; all members have caught up by the next one.
+/// Applies steps until none is left. All members catch up before each step.
 fn settle(mut view: View) -> Vec<VoterSet> {
     let mut history = Vec::new();
     while let Some(step) = view.next() {
@@ -82,7 +82,7 @@ fn a_node_that_lost_its_directory_takes_its_own_place() {
     assert!(history.last().unwrap().learners.is_empty());
 }
 
-/// It lost its directory again before it had caught up.
+/// The node lost its directory again before it caught up.
 #[test]
 fn a_learner_that_came_back_as_another_is_dropped() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
@@ -131,7 +131,7 @@ fn what_an_operator_said_goes_before_the_list() {
     let mut last = settle(three.clone()).pop().unwrap();
     assert_eq!(last, VoterSet::of(voters(&[1, 2, 4])));
 
-    // Neither a restart nor another disk gives it its vote back.
+    // Neither a restart nor a new disk restores the vote of a removed node.
     three.members = Arc::new(last);
     three.joining = vec![voter(3, 1)];
     last = settle(three).pop().unwrap();

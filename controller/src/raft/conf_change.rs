@@ -1,8 +1,7 @@
-//! The quorum's members in raft's words.
+//! Converts the quorum membership to raft's configuration types.
 //!
-//! An entry that changes the members says who they are afterwards, in our own encoding, as its
-//! context. What raft must do for it follows from the members before and after; the form that raft
-//! itself gives such an entry (its data) is never read.
+//! A membership change entry carries the resulting members in its context, in the metadata record encoding. The raft
+//! configuration change is derived from the members before and after, so the entry's data field is never read.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
@@ -14,7 +13,7 @@ fn raft_ids(voters: &[Voter]) -> Vec<u64> {
     voters.iter().map(Voter::raft_id).collect()
 }
 
-/// The members as raft keeps them.
+/// Converts the members to raft's `ConfState`.
 pub(super) fn conf_state(set: &VoterSet) -> ConfState {
     ConfState {
         voters: raft_ids(&set.voters),
@@ -24,11 +23,11 @@ pub(super) fn conf_state(set: &VoterSet) -> ConfState {
     }
 }
 
-/// What raft must do so that these members follow on those.
+/// Returns the raft configuration change that turns `before` into `after`.
 pub(super) fn between(before: &VoterSet, after: &VoterSet) -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     if !before.outgoing.is_empty() && after.outgoing.is_empty() {
-        // A change without content ends the time in which both majorities count.
+        // An empty change leaves joint consensus.
         return change;
     }
     let mut add = |kind: ConfChangeType, voter: &Voter| {

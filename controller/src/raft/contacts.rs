@@ -1,26 +1,26 @@
-//! Who was heard of: which node is behind raft's id of a member, and whether it lives.
+//! Tracks contact with peers: maps raft IDs to node IDs and records which members are alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::liveness::TICK_MS;
 use crate::image::voters::{Voter, VoterSet};
 
-/// Senders that are remembered. There are few: a leader, candidates, learners.
+/// The maximum number of tracked senders. There are normally few: the leader, candidates and learners.
 const CONTACTS_MAX: usize = 64;
 
-/// A member that was silent for this many ticks may be replaced. Followers answer every heartbeat, of
-/// which there are four in this time.
+/// A member that sends nothing for this many ticks may be replaced. That is four heartbeats, and followers respond to
+/// each one.
 const SILENCE_TICKS: u64 = 8;
 
-/// Everybody who has sent something lately. This also holds those whom the metadata here does not name
-/// yet: an empty node must answer the one who fills it.
+/// All recent senders, including those that the local metadata does not list yet. An empty node must be able to respond
+/// to the leader that replicates to it.
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
     now: u64,
     by_raft_id: BTreeMap<u64, Contact>,
-    /// Nodes that cannot be reached.
+    /// The unreachable nodes.
     lost: BTreeSet<i32>,
-    /// Nodes that came back without their disks.
+    /// The nodes that have returned with a new metadata directory.
     replaced: BTreeSet<i32>,
 }
 
@@ -35,42 +35,42 @@ impl Contacts {
         self.now += 1;
     }
 
-    /// The ticks that this node has lived through.
+    /// Returns the number of ticks that this node has processed.
     pub(super) fn now(&self) -> u64 {
         self.now
     }
 
-    /// The time that this node has lived through.
+    /// Returns the processed ticks in milliseconds.
     pub(super) fn now_ms(&self) -> i64 {
         i64::try_from(self.now).unwrap_or(i64::MAX).saturating_mul(TICK_MS)
     }
 
-    /// Notes that a node cannot be reached.
+    /// Marks a node as unreachable.
     pub(super) fn lost(&mut self, node_id: i32) {
         self.lost.insert(node_id);
     }
 
-    /// Notes that a node has come back as another member: its former self is no more.
+    /// Records that a node has returned as a different member, so its previous incarnation is dead.
     pub(super) fn replaced(&mut self, node_id: i32) {
         self.replaced.insert(node_id);
     }
 
-    /// Those that have, since the last call.
+    /// Returns the nodes that were replaced since the last call.
     pub(super) fn take_replaced(&mut self) -> BTreeSet<i32> {
         std::mem::take(&mut self.replaced)
     }
 
-    /// Notes that a node can be reached again, or has proved that it lives.
+    /// Marks a node as reachable.
     pub(super) fn found(&mut self, node_id: i32) {
         self.lost.remove(&node_id);
     }
 
-    /// Whether a node cannot be reached.
+    /// Returns whether a node is unreachable.
     pub(super) fn is_lost(&self, node_id: i32) -> bool {
         self.lost.contains(&node_id)
     }
 
-    /// Notes that this node has sent something under raft's id.
+    /// Records a message from `node_id` with this raft ID.
     pub(super) fn heard(&mut self, raft_id: u64, node_id: i32) {
         if self.by_raft_id.len() == CONTACTS_MAX && !self.by_raft_id.contains_key(&raft_id) {
             let oldest = self.by_raft_id.iter().min_by_key(|(_, contact)| contact.heard_at);
@@ -87,7 +87,7 @@ impl Contacts {
         member.map(|voter| voter.node_id).or_else(heard)
     }
 
-    /// How long ago this member was heard of.
+    /// Returns the time since the last message from a member.
     pub(super) fn silent_ms(&self, voter: &Voter) -> Option<i64> {
         let contact = self.by_raft_id.get(&voter.raft_id())?;
         i64::try_from(self.now - contact.heard_at).ok()?.checked_mul(TICK_MS)

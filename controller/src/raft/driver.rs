@@ -1,8 +1,8 @@
-//! The thread that drives a node: a bounded queue of events, the clock, and the snapshot writer. What
-//! the node has to tell goes to the publisher's thread.
+//! The raft thread: drives a node with a bounded event queue, the clock and the snapshot writer, and passes its output
+//! to the publisher thread.
 //!
-//! With one voter the thread sleeps until a command comes: no ticks, no heartbeats, nothing on the
-//! disk. Commands that queued up while a write was under way share the next one.
+//! With a single voter the thread sleeps until a command arrives, so there are no ticks, heartbeats or disk writes.
+//! Commands that queue up during a write are batched into the next one.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -28,13 +28,13 @@ use crate::publisher::{Publisher, Reply, panic_message};
 use crate::shared::Shared;
 use crate::status::ControllerState;
 
-/// The length of a tick, where there are other voters.
+/// The tick interval. A sole voter normally does not tick.
 const TICK: Duration = Duration::from_millis(TICK_MS.cast_unsigned());
 
-/// Events taken before the node processes them: the most that one store write is shared by.
+/// The maximum number of events per round, and therefore per store write.
 const EVENTS_PER_ROUND_MAX: usize = 256;
 
-/// What the thread is told.
+/// An input to the raft thread.
 pub(crate) enum Event {
     Submit { command: Command, reply: Reply },
     Receive { from: i32, messages: Vec<RaftMessage>, room: Room },
@@ -46,7 +46,7 @@ pub(crate) enum Event {
     Shutdown,
 }
 
-/// What an event from another node has of the queue, until it is taken.
+/// Reserves a queue slot for a peer's event until the event is processed.
 pub(crate) type Room = tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) struct Driver {
@@ -72,8 +72,7 @@ impl Driver {
         Ok(Driver { node, publisher, events, shared, peers, seeds, snapshots })
     }
 
-    /// Runs until it is told to stop, the last handle is gone, or the node fails. Says which in the
-    /// shared state.
+    /// Runs until shutdown, until the last handle is dropped or until the node fails, and then sets the final state.
     pub(crate) fn run(mut self) {
         // raft asserts its own invariants; a panic there must stop the controller, not the process.
         let result = catch_unwind(AssertUnwindSafe(|| self.drive()));
@@ -90,14 +89,14 @@ impl Driver {
         publisher.publish(node.take_publication());
         drop(publisher);
         snapshots.join();
-        // Whoever waits for the end may open the store again right away.
+        // Close the store first, because a caller that waits for the final state may reopen it immediately.
         drop(node);
         shared.set_state(state);
     }
 
     fn drive(&mut self) -> Result<(), NodeError> {
         let mut next_tick = Instant::now() + TICK;
-        // What is known to be committed may say that there are others.
+        // Replay the committed entries first, because they may add other voters.
         self.round()?;
         if self.node.is_alone() {
             self.node.campaign()?;
@@ -137,7 +136,7 @@ impl Driver {
         }
     }
 
-    /// Whether to go on.
+    /// Handles one event and returns whether to keep running.
     fn take(&mut self, event: Event) -> Result<bool, NodeError> {
         Ok(match event {
             Event::Submit { command, reply } => {
@@ -164,14 +163,14 @@ impl Driver {
             }
             Event::Read { last, bytes_max, reply, room } => {
                 drop(room);
-                // The one who asked may have gone away.
+                // The caller may have been cancelled.
                 let _gone = reply.send(self.node.entries_after(last, bytes_max)?);
                 true
             }
-            // This node does not pull.
+            // Only observers fetch.
             Event::Fetched(_) => true,
             Event::HandOver => {
-                // Without an heir the others elect one when this node is gone.
+                // Without a successor, the other voters elect a leader after this node has stopped.
                 let _has_heir = self.node.hand_over();
                 true
             }
@@ -189,7 +188,7 @@ impl Driver {
         self.snapshot_if_due()
     }
 
-    /// Each node gets in one piece what there is for it.
+    /// Sends the pending messages as one batch per node.
     fn send(&mut self) {
         let mut by_node: BTreeMap<i32, Vec<RaftMessage>> = BTreeMap::new();
         for (node_id, message) in self.node.take_messages() {
@@ -204,7 +203,7 @@ impl Driver {
         if let Some(written) = self.snapshots.take_finished() {
             match written {
                 Ok((at, bytes)) => self.node.snapshot_written(at, bytes)?,
-                // The log still holds everything; the next snapshot is tried when it has grown.
+                // The log still has all entries. The next attempt follows when it has grown further.
                 Err(error) => tracing::warn!(%error, "Cannot write a metadata snapshot"),
             }
         }
@@ -221,14 +220,13 @@ impl Driver {
     }
 }
 
-/// At most one thread that writes a snapshot. Its result is taken when the next event comes:
-/// nothing hurries.
+/// At most one thread that writes a snapshot. Its result is not urgent, and is collected with the next event.
 #[derive(Debug, Default)]
 struct SnapshotThread {
     thread: Option<JoinHandle<SnapshotWritten>>,
 }
 
-/// Position and size of what was written.
+/// The position and size of a written snapshot.
 type SnapshotWritten = Result<(LogPosition, usize), StoreError>;
 
 impl SnapshotThread {
@@ -255,7 +253,7 @@ impl SnapshotThread {
     }
 }
 
-/// What a snapshot thread has done; a panic in it is said.
+/// Joins a snapshot thread and returns its result. A panic is logged and yields `None`.
 fn written(thread: JoinHandle<SnapshotWritten>) -> Option<SnapshotWritten> {
     let said = |panic: &Box<dyn Any + Send>| {
         tracing::error!(reason = panic_message(&**panic), "The snapshot thread panicked");
@@ -263,7 +261,7 @@ fn written(thread: JoinHandle<SnapshotWritten>) -> Option<SnapshotWritten> {
     thread.join().inspect_err(said).ok()
 }
 
-/// Seeds for decisions: 128 bits from the system's generator, then a count in both halves.
+/// Generates seeds for commands: 128 random bits from the OS, plus a counter spread over both halves.
 #[derive(Debug)]
 struct Seeds {
     base: u128,
@@ -278,7 +276,7 @@ impl Seeds {
     }
 
     fn next(&mut self) -> u128 {
-        /// 2^128 divided by the golden ratio, odd: multiples of it lie far apart.
+        /// 2^128 divided by the golden ratio, rounded to an odd number. Its multiples are well distributed.
         const STEP: u128 = 0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835;
         self.count += 1;
         self.base.wrapping_add(STEP.wrapping_mul(u128::from(self.count)))
@@ -294,10 +292,10 @@ fn now_ms() -> i64 {
     i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// What a voter has sent.
+/// A fetch response from a voter, queued for the observer thread.
 pub(crate) struct Fetched {
     pub(crate) response: Response,
-    /// Is told how far the image goes then.
+    /// Receives the position of the image after the response is applied.
     pub(crate) replayed: oneshot::Sender<LogPosition>,
     pub(crate) room: Room,
 }

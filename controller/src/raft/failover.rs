@@ -1,19 +1,19 @@
-//! A quick change of leader when the old one has gone, without shorter timeouts for everybody.
+//! Fast leader failover without shorter election timeouts.
 
 use raft::StateRole;
 
 use super::node::{Node, NodeError};
 use crate::image::voters::Voter;
 
-/// A node with a full disk leaves the leadership once in so many ticks: a minute.
+/// A node with a full disk transfers leadership at most once in this many ticks (one minute).
 const FULL_DISK_TICKS: u64 = 600;
 
-/// How long each voter lets the one before it try first.
+/// The delay between the election attempts of consecutive voters.
 const TICKS_BETWEEN_CANDIDATES: usize = 3;
 
 impl Node {
-    /// Has the voter that has most of the log lead, if one is there. Until it does, this node decides
-    /// nothing; if it never does, this one goes on. Says whether there is one.
+    /// Starts a leadership transfer to the live voter with the longest log, and returns whether there is one. This node
+    /// accepts no commands during the transfer, and remains the leader if it fails.
     pub fn hand_over(&mut self) -> bool {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
@@ -27,8 +27,8 @@ impl Node {
         heir.inspect(|heir| self.raw.transfer_leader(*heir)).is_some()
     }
 
-    /// Lets another lead whose disk may have room. Says whether it tries: if it was to no avail lately,
-    /// all disks are full.
+    /// Transfers leadership to a voter that may have free disk space, and returns whether a transfer started. It does
+    /// not repeat a recent attempt, because all disks are then likely to be full.
     pub(super) fn leave_full_disk(&mut self) -> bool {
         let now = self.contacts.now();
         let was_lately = self.left_full_disk.is_some_and(|at| now - at < FULL_DISK_TICKS);
@@ -39,11 +39,14 @@ impl Node {
         true
     }
 
-    /// Hears that a node cannot be reached. If it leads, it is not waited for any longer.
+    /// Handles an unreachable peer. If it is the leader, starts an election without waiting for the timeout.
     ///
-    /// Raft ignores candidates while it believes in a leader, so every survivor must first forget it;
-    /// then one campaigns at once, and the others soon if that comes to nothing. If the leader lives
-    /// after all, its next heartbeat or its other followers end this: asking for votes disturbs nobody.
+    /// Raft ignores candidates while it knows a leader, so each remaining voter first forgets the leader. The one with
+    /// the lowest ID campaigns immediately, and the others follow shortly if it fails. If the leader is alive after
+    /// all, its next heartbeat or its other followers end the attempt, and the pre-vote causes no disruption.
+    ///
+    /// # Errors
+    /// [`NodeError`] if raft cannot start the election.
     pub fn peer_lost(&mut self, now_ms: i64, node_id: i32) -> Result<(), NodeError> {
         self.contacts.lost(node_id);
         self.fence_silent(now_ms);
@@ -57,7 +60,7 @@ impl Node {
         let mut ticks_left = before_me * TICKS_BETWEEN_CANDIDATES;
         if before_me == 0 {
             self.campaign()?;
-            // The others may hear a moment later that the leader is gone, and have ignored this.
+            // The other voters may notice the loss slightly later and ignore this attempt, so retry soon.
             ticks_left = 1;
         }
         let raft = &mut self.raw.raft;
@@ -66,8 +69,8 @@ impl Node {
         Ok(())
     }
 
-    /// Hears that a node can be reached again. Followers send each other nothing, so without this one
-    /// that comes to lead would take a node for dead that restarted long ago.
+    /// Marks a peer as reachable again. Followers do not exchange messages, so a new leader would otherwise consider a
+    /// node dead that restarted long ago.
     pub fn peer_found(&mut self, node_id: i32) {
         self.contacts.found(node_id);
     }

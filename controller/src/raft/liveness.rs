@@ -1,7 +1,6 @@
-//! The active controller hides brokers that give no sign of life any more.
+//! Broker liveness on the active controller: tracks heartbeats and fences brokers whose session has expired.
 //!
-//! Time is counted in ticks that this node lived through: while it is frozen or late itself, nobody's
-//! session goes on.
+//! Time is measured in ticks that this node has processed, so sessions do not expire while it is paused or slow.
 
 use super::node::Node;
 use crate::command::{BypassLinks, Command, HeartbeatState, Outcome};
@@ -9,7 +8,7 @@ use crate::config_rules::LeaderBalance;
 use crate::publisher::Reply;
 use crate::sessions::{Expired, Sessions};
 
-/// The length of a tick.
+/// The tick interval.
 pub(super) const TICK_MS: i64 = 100;
 
 /// Converts milliseconds to whole ticks.
@@ -18,19 +17,19 @@ pub(super) fn ticks(ms: i64) -> usize {
 }
 
 impl Node {
-    /// Whether time matters: there are others who may fall silent, or somebody waits for them.
+    /// Returns whether the node needs ticks, because it has peers or brokers to monitor, or pending timed work.
     pub fn needs_ticks(&self) -> bool {
         let others = || self.image.brokers.unfenced().any(|broker| broker.id != self.me().node_id);
         !self.is_alone() || others() || self.is_waited_for() || self.is_recovering_sole_voter()
     }
 
-    /// Begins to watch the brokers. Each gets a full session.
+    /// Starts tracking broker sessions. Each broker gets a full session timeout.
     pub(super) fn watch_brokers(&mut self) {
         self.sessions = Some(Sessions::new(self.config.session_timeout_ms));
     }
 
-    /// Every broker that heartbeats lives, whatever becomes of the command. One whose heartbeat is as
-    /// old as its death gets an answer that changes nothing.
+    /// Renews a broker's session on a heartbeat, regardless of the command's result. For a stale heartbeat from before
+    /// the broker was fenced, returns an outcome that changes nothing.
     pub(super) fn note_heartbeat(&mut self, command: &Command) -> Option<Outcome> {
         let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, links, .. } = command
         else {
@@ -69,21 +68,20 @@ impl Node {
         self.submit(now_ms, 0, Command::BypassLinks(bypass), log);
     }
 
-    /// Looks after all partitions from time to time.
+    /// Submits the periodic partition maintenance when it is due.
     pub(super) fn tend_partitions(&mut self, now_ms: i64) {
         let LeaderBalance { check_interval_ms, prefer } = self.rules.leader_balance();
         let is_due = self.contacts.now_ms() % check_interval_ms.max(TICK_MS) < TICK_MS;
         if is_due && self.speculative.is_some() {
             // The preferred leader may be a broker that its followers cannot reach.
             let prefer = prefer && self.sessions.as_ref().is_some_and(|all| all.links.is_empty());
-            // If nothing comes of it, the next time is soon enough.
+            // A failure is retried at the next interval.
             self.submit(now_ms, 0, Command::TendPartitions { prefer }, Box::new(|_| {}));
         }
     }
 
-    /// Fences brokers that were silent for a whole session, and those whose node cannot be reached: the
-    /// end of its connections says that its process has ended. Should it live after all, its next
-    /// heartbeat says so and has it serve again.
+    /// Fences the brokers whose session has expired and those whose node is unreachable, because closed connections
+    /// indicate that the process has exited. If the broker is alive after all, its next heartbeat unfences it.
     pub(super) fn fence_silent(&mut self, now_ms: i64) {
         let (Some(sessions), Some(image)) = (&mut self.sessions, &self.speculative) else { return };
         let mut silent = sessions.expired(&image.brokers, self.contacts.now_ms());
@@ -97,7 +95,7 @@ impl Node {
         );
         for Expired { broker_id, broker_epoch } in silent {
             tracing::warn!(broker_id, "Fencing an unresponsive broker and moving its leaderships");
-            // Its answer is of use to nobody: if nothing came of it, the next tick tries again.
+            // The outcome is not needed: if the command fails, the next tick retries it.
             let fence = Command::FenceBroker { broker_id, broker_epoch };
             self.submit(now_ms, 0, fence, Box::new(|_| {}));
             if let (Some(sessions), Some(image)) = (&mut self.sessions, &self.speculative) {

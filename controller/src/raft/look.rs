@@ -1,9 +1,8 @@
-//! What a stopped node knows, seen without changing a byte or a time of its directory.
+//! Reads the metadata of a stopped node without changing any content or timestamp in its directory.
 //!
-//! sled writes when it opens, so a copy of the store is opened, in a folder of the temporary
-//! directory that only this user may enter (there are credentials in the metadata) and that is removed
-//! afterwards; what a killed process has left of that kind, the next one removes. The store must not be in use meanwhile: the caller asks for the log directory's lock
-//! before and after. What cannot be read, or is too large to be copied, is an error.
+//! sled writes when it opens a database, so a copy is opened instead. The metadata contains credentials, so the copy is
+//! in a temporary directory that only the current user can access. It is removed afterwards, or by the next process if
+//! this one is killed. The store must not be in use: the caller checks the log directory's lock before and after.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,10 +17,10 @@ use super::start;
 use super::store::StoreError;
 use crate::image::MetadataImage;
 
-/// A store that is larger is not copied. It is a few MiB in a cluster of thousands of partitions.
+/// The maximum size of a store to copy. A cluster with thousands of partitions needs a few MiB.
 const COPY_BYTES_MAX: u64 = 256 << 20;
 
-/// Why it is not known what a stopped node knows.
+/// An error while reading the metadata of a stopped node.
 #[derive(Debug, thiserror::Error)]
 pub enum LookError {
     #[error("{0}")]
@@ -39,10 +38,10 @@ impl From<StoreError> for LookError {
     }
 }
 
-/// The image that a start of the only voter would have: everything in its log is committed.
+/// Returns the image that the node would have if it started as the sole voter, with its whole log committed.
 ///
 /// # Errors
-/// [`LookError`].
+/// [`InspectError`] if the store cannot be read or is too large to copy.
 pub fn look(metadata_log_dir: &Path) -> Result<MetadataImage, LookError> {
     let copy = Scratch::new()?;
     copy_store(metadata_log_dir, &copy.path)?;
@@ -58,7 +57,7 @@ fn read(metadata_log_dir: &Path) -> Result<MetadataImage, NodeError> {
     start::replay_all(&store)
 }
 
-/// Copies what a start reads: neither the reserve nor what was left unfinished.
+/// Copies the files that a startup reads, which excludes the reserve file and incomplete files.
 fn copy_store(from: &Path, to: &Path) -> Result<(), LookError> {
     let mut left = COPY_BYTES_MAX;
     let mut folders = vec![PathBuf::from(METADATA_DIR)];
@@ -84,7 +83,7 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), LookError> {
     Ok(())
 }
 
-/// A folder that is removed in the end. It is locked as long as somebody uses it.
+/// A temporary directory that is locked while in use and removed on drop.
 #[derive(Debug)]
 struct Scratch {
     path: PathBuf,
@@ -94,7 +93,7 @@ struct Scratch {
 const SCRATCH_PREFIX: &str = "barnabas-look-";
 
 impl Scratch {
-    /// It must be new: what is there already belongs to somebody else.
+    /// Creates a new directory. An existing one is never reused, because it may belong to another process.
     fn new() -> Result<Self, StoreError> {
         let temporary = std::env::temp_dir();
         remove_left_behind(&temporary);
@@ -108,7 +107,7 @@ impl Scratch {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
                 Err(error) => return Err(files::io("create", &path)(error)),
             }
-            // Another process may have taken it for one that was left behind.
+            // Another process may have removed it as abandoned.
             if let Some(held) = lock(&path).filter(|_| path.exists()) {
                 return Ok(Self { path, _lock: held });
             }
@@ -116,7 +115,7 @@ impl Scratch {
     }
 }
 
-/// Locks a folder, if it is this user's and nobody else has it. The lock ends with the process.
+/// Locks a directory if the current user owns it and it is not locked. The lock is released when the process exits.
 fn lock(path: &Path) -> Option<File> {
     let folder = File::open(path).ok()?;
     let is_ours = folder.metadata().ok()?.uid() == rustix::process::geteuid().as_raw();
@@ -124,14 +123,14 @@ fn lock(path: &Path) -> Option<File> {
     locked.then_some(folder)
 }
 
-/// Removes what processes have left that were killed.
+/// Removes the scratch directories of killed processes.
 fn remove_left_behind(temporary: &Path) {
     let Ok(entries) = fs::read_dir(temporary) else { return };
     for entry in entries.flatten() {
         let is_scratch = entry.file_name().to_string_lossy().starts_with(SCRATCH_PREFIX)
             && entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_scratch && let Some(_lock) = lock(&entry.path()) {
-            // What cannot be removed the next one tries again.
+            // On failure, the next process tries again.
             let _ = fs::remove_dir_all(entry.path());
         }
     }

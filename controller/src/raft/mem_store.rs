@@ -1,4 +1,4 @@
-//! A store in memory, for tests and simulations: what was appended survives as long as the value.
+//! An in-memory raft store for tests and simulations.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use raft::eraftpb::{Entry, HardState};
 use super::store::{RaftStore, SnapshotWriter, StoreError, content};
 use crate::image::LogPosition;
 
-/// Clones share what they hold, so a test can start a node again from the store of a dead one.
+/// An in-memory [`RaftStore`]. Clones share their state, so a test can restart a node from the same store.
 #[derive(Clone, Debug, Default)]
 pub struct MemStore {
     state: Arc<Mutex<State>>,
@@ -26,11 +26,12 @@ struct State {
 }
 
 impl MemStore {
+    /// Creates an empty store.
     pub fn new() -> Self {
         MemStore::default()
     }
 
-    /// How many times something was appended: on a disk, each would be a sync.
+    /// Returns the number of appends. On disk, each would be one fsync.
     pub fn appends(&self) -> usize {
         self.state.lock().appends
     }
@@ -41,7 +42,7 @@ impl MemStore {
         MemStore { state: Arc::new(Mutex::new(self.state.lock().clone())) }
     }
 
-    /// Makes the store say that its disk is full, or not any more.
+    /// Sets whether the store reports a full disk.
     pub fn set_full(&self, full: bool) {
         self.state.lock().full = full;
     }

@@ -1,4 +1,4 @@
-//! The leader changes who takes part in the quorum, one step at a time, as [`crate::membership`] says.
+//! Executes quorum membership changes on the leader, one step at a time, as planned by [`crate::membership`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,36 +20,35 @@ use crate::membership::{Step, View, VoterChange};
 use crate::publisher::Reply;
 use crate::record::encoding;
 
-/// Changes that may wait for their turn; more are refused.
+/// The maximum number of pending changes. Further ones are rejected.
 const CHANGES_MAX: usize = 16;
 
-/// Whoever follows and has all of the log but this many entries has caught up: more come all the time.
+/// A replicating member that lags by at most this many entries counts as caught up, because new entries keep arriving.
 const LAG_MAX: u64 = 100;
 
-/// Raft sends nothing to a member while a snapshot is on its way there, and would wait for ever for
-/// one that got lost. After so many ticks it is sent again.
+/// A snapshot is resent after this many ticks. Raft sends nothing else to a member while a snapshot is in flight, and
+/// would wait forever for a lost one.
 const SNAPSHOT_TICKS: usize = 30;
 
-/// How long a change of the voters may take; then the one who asked hears that it has not happened yet.
+/// The timeout of a voter change request. The change itself may still complete later.
 const CHANGE_TICKS: usize = 100;
 
-/// Whoever only follows and is silent for so many ticks is left out: five minutes, as in Kafka. It asks
-/// again when it is back.
+/// A learner is removed after this many ticks without contact (five minutes, as in Kafka). It rejoins when it returns.
 const GONE_TICKS: usize = 3000;
 
-/// What the leader was asked for, and what it waits for.
+/// The leader's pending membership requests and their timers.
 #[derive(Default)]
 pub(super) struct Wishes {
-    /// Nodes that have asked to be taken in. They ask again as long as they are not members.
+    /// The nodes that have requested to join. They repeat the request until they are members.
     joining: Vec<Voter>,
     changes: Vec<Wish>,
-    /// For how long a snapshot has been on its way, by raft's id of the receiver.
+    /// The ticks that each snapshot has been in flight, by raft ID of the receiver.
     snapshots: BTreeMap<u64, usize>,
-    /// For how long those that only follow have been silent.
+    /// The ticks that each unresponsive learner has been without contact.
     silent: BTreeMap<Voter, usize>,
 }
 
-/// A change of the voters with the one who waits for it.
+/// A voter change and the callback of its requester.
 struct Wish {
     change: VoterChange,
     reply: Reply,
@@ -57,8 +56,8 @@ struct Wish {
 }
 
 impl Wishes {
-    /// Whether another change of the same node is under way: each would undo the other again and again,
-    /// since both are written down until they are done.
+    /// Returns whether a different change for the same node is pending. Each is recorded repeatedly until it completes,
+    /// so the two would keep undoing each other.
     fn contradict(&self, new: &VoterChange) -> bool {
         let is_operators = !matches!(new, VoterChange::Join { .. });
         let contradicts =
@@ -68,7 +67,7 @@ impl Wishes {
 }
 
 impl Node {
-    /// Takes a change of the voters; it is answered when it is committed.
+    /// Handles a voter change request. An operator's request completes when the change is committed.
     pub(super) fn change_voters(&mut self, change: VoterChange, reply: Reply) {
         if !self.is_ready() {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));
@@ -111,8 +110,8 @@ impl Node {
         self.wishes.joining.push(voter);
     }
 
-    /// Writes down what a change says of a node, so that it holds under every later leader. Whoever is to
-    /// vote is written down as soon as it can: if it never comes, nothing has happened.
+    /// Records the endpoint or voter override of a change, so that later leaders honor it. An added voter is recorded
+    /// only after it has caught up, so adding a node that never appears has no effect.
     fn register(&mut self, change: &VoterChange) -> Result<(), ControllerError> {
         let Some(speculative) = &self.speculative else { return Ok(()) };
         let id = change.voter().node_id;
@@ -133,12 +132,12 @@ impl Node {
         self.propose_entry(&records, encoding::encode_entry(&records))
     }
 
-    /// Whether a node follows so closely that it can be given a vote.
+    /// Returns whether a node is a member that has caught up enough to become a voter.
     fn may_vote(&self, voter: &Voter) -> bool {
         self.image.voters.is_member(voter) && self.has_caught_up(voter)
     }
 
-    /// Whether somebody waits for a change of the voters.
+    /// Returns whether any voter change request is pending.
     pub(super) fn is_waited_for(&self) -> bool {
         !self.wishes.changes.is_empty()
     }
@@ -147,7 +146,7 @@ impl Node {
         self.answered.push((reply, Outcome::ChangeVoters(result)));
     }
 
-    /// Does the next step, if the last one is done.
+    /// Starts the next membership step if the previous one is complete.
     pub(super) fn tend_members(&mut self) {
         if !self.is_ready() {
             return;
@@ -174,11 +173,11 @@ impl Node {
         }
     }
 
-    /// Answers changes that have happened, and goes on with the others.
+    /// Completes the requests whose changes are committed, and advances the others.
     fn tend_wishes(&mut self) {
         for wish in std::mem::take(&mut self.wishes.changes) {
             if !wish.change.is_done(&self.image.voters, &self.image.controllers) {
-                // What cannot be written now is tried again with the next event.
+                // A failure is retried on the next event.
                 let _later = self.register(&wish.change);
                 self.wishes.changes.push(wish);
                 continue;
@@ -186,14 +185,14 @@ impl Node {
             if let VoterChange::Remove(voter) = &wish.change
                 && self.contacts.is_alive(voter)
             {
-                // It goes on as a broker, and must hear what the cluster decides.
+                // The node keeps running as a broker and still needs the metadata.
                 self.take_in(*voter);
             }
             self.answer_change(Ok(()), wish.reply);
         }
     }
 
-    /// Lets time pass for those who wait, and for those who are waited for.
+    /// Advances the timeouts of pending voter changes and unresponsive learners by one tick.
     pub(super) fn tend_silent(&mut self) {
         for mut wish in std::mem::take(&mut self.wishes.changes) {
             if wish.ticks_left > 0 {
@@ -228,7 +227,7 @@ impl Node {
         }
     }
 
-    /// Everybody waits for another leader now.
+    /// Fails all pending requests after the loss of leadership, so that they are retried on the new leader.
     pub(super) fn drop_wishes(&mut self) {
         let leader = self.leader();
         for wish in std::mem::take(&mut self.wishes).changes {
@@ -236,8 +235,7 @@ impl Node {
         }
     }
 
-    /// Proposes that these be the members, unless another change is under way: raft would drop this
-    /// one without a word.
+    /// Proposes a new membership, unless another change is in progress, in which case raft would silently drop it.
     fn propose_members(&mut self, after: &Arc<VoterSet>) {
         let Some(speculative) = &mut self.speculative else { return };
         if self.raw.raft.has_pending_conf() || speculative.voters != self.image.voters {
@@ -258,10 +256,10 @@ impl Node {
         );
     }
 
-    /// Goes over to the members that the image names since the last entry.
+    /// Switches raft to the membership of the entry that was just applied.
     ///
-    /// First it is made durable that the entry is committed: a start under the former members could
-    /// find a majority where there is none any more, a sole voter even in itself.
+    /// The commit index is persisted first. Otherwise a restart with the old membership could find a majority that no
+    /// longer exists, or a former sole voter could elect itself.
     pub(super) fn take_over_members(&mut self, before: &VoterSet) -> Result<(), NodeError> {
         let commit = self.image.last_applied.index;
         let hard_state = HardState { commit, ..self.raw.raft.hard_state() };
@@ -272,7 +270,7 @@ impl Node {
         Ok(())
     }
 
-    /// Has snapshots sent again that did not arrive.
+    /// Reports timed-out snapshots as failed, so that raft resends them.
     pub(super) fn tend_snapshots(&mut self) {
         let progress = self.raw.raft.prs().iter();
         let under_way = progress.filter(|(_, progress)| progress.state == ProgressState::Snapshot);
@@ -306,7 +304,7 @@ impl Node {
     fn has_caught_up(&self, member: &Voter) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(member.raft_id()).is_some_and(|progress| {
-            // In a quiet cluster raft goes on probing one that has everything.
+            // In an idle cluster, raft keeps a member in the probe state even if it has all entries.
             let lag = if progress.state == ProgressState::Replicate { LAG_MAX } else { 0 };
             progress.matched + lag >= raft.raft_log.committed
         })

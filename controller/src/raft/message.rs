@@ -1,5 +1,5 @@
-//! Raft's messages as they travel between nodes: in Kafka's framing and bounded like every request,
-//! so that no byte of the network reaches the parser that the raft crate brings along.
+//! Converts raft messages to and from their wire format. It uses Kafka's framing and the size limits of ordinary
+//! requests, so that network input never reaches the raft crate's protobuf parser.
 
 use bytes::Bytes;
 use protocol_codec::messages::quorum_messages::{RaftEntry, RaftMessage};
@@ -7,15 +7,15 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 use super::{snapshot, store};
 
-/// Why a message of a peer is not taken.
+/// An invalid raft message from a peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// Raft makes this kind for itself, or for the application.
+    /// This kind of message is local to a node.
     #[error("a peer must not send raft messages of kind {0}")]
     Kind(i8),
     #[error("unknown raft entry kind {0}")]
     EntryKind(i8),
-    /// Raft takes the first entry of a question for granted, and no term in it.
+    /// Raft assumes that a read index request has one entry and no term.
     #[error(
         "a read index request must have 1 entry and term 0, but has {entries} entries and term {term}"
     )]
@@ -24,7 +24,7 @@ pub enum MessageError {
     Snapshot(String),
 }
 
-/// What leaves for another node.
+/// Converts a raft message to its wire format.
 pub(crate) fn encode(message: Message) -> RaftMessage {
     let mut message = message;
     RaftMessage {
@@ -56,7 +56,7 @@ fn encode_entry(entry: Entry) -> RaftEntry {
     }
 }
 
-/// What came from another node.
+/// Validates a message from a peer and converts it to a raft message.
 pub(crate) fn decode(message: RaftMessage) -> Result<Message, MessageError> {
     let kind = kind(message.kind)?;
     let mut decoded = Message {
@@ -92,7 +92,7 @@ pub(crate) fn decode(message: RaftMessage) -> Result<Message, MessageError> {
 fn decode_entry(entry: RaftEntry) -> Result<Entry, MessageError> {
     let (entry_type, data, context) = match entry.kind {
         0 => (EntryType::EntryNormal, entry.data, Bytes::new()),
-        // Its data are raft's own encoding, which is for the leader that proposed it.
+        // The data field uses raft's own encoding, which only the proposing leader needs.
         2 => (EntryType::EntryConfChangeV2, Bytes::new(), entry.context),
         other => return Err(MessageError::EntryKind(other)),
     };
@@ -100,7 +100,7 @@ fn decode_entry(entry: RaftEntry) -> Result<Entry, MessageError> {
     Ok(Entry { entry_type, term, index, data, context, ..Entry::default() })
 }
 
-/// The kinds that go from node to node. A proposal is not among them: only its leader decides.
+/// Parses a message kind that peers may send. Proposals are excluded, because only the leader creates entries.
 fn kind(code: i8) -> Result<MessageType, MessageError> {
     const KINDS: [MessageType; 12] = [
         MessageType::MsgAppend,
@@ -123,7 +123,7 @@ fn kind(code: i8) -> Result<MessageType, MessageError> {
 mod tests {
     use super::*;
 
-    /// Ordinary messages travel in the tests of three nodes; these are the ones that must not.
+    /// The three-node tests cover valid messages.
     #[test]
     fn a_peer_cannot_send_what_raft_makes_for_itself() {
         let of_kind = |kind| decode(RaftMessage { kind, ..RaftMessage::default() });

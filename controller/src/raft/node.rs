@@ -1,16 +1,14 @@
-//! One raft node with its image: takes commands, messages and ticks, and turns what raft says into
-//! store writes, replay and answers. It has no thread, no clock and no network, so tests and
-//! simulations drive several nodes at will.
+//! One raft node with its image. It takes commands, messages and ticks, and turns raft's output into store writes,
+//! replayed records and replies. It has no thread, clock or network, so tests and simulations can drive several nodes.
 //!
 //! Invariants:
-//! - A command is decided on the *speculative* image, which holds everything this leader has
-//!   proposed. It exists only while this node leads and an entry of its own term is applied; it is
-//!   dropped with the leadership.
-//! - An answer leaves after all that it was decided on is committed and replayed, even if the command
-//!   itself logged nothing; and with the image that shows it ([`Node::take_publication`]).
-//! - A node is current once it has replayed what was committed when it first found a leader
-//!   (raft's read index): only then does its image say what the cluster is.
-//! - All commands taken between two calls of [`Node::process`] share one write of the store.
+//! - A command runs against the *speculative* image, which includes everything that this leader has proposed.
+//!   That image exists only while the node is the leader and has applied an entry of its own term.
+//! - A reply is sent only after all entries that the command saw are committed and applied, even if it wrote no
+//!   records. It is published with an image that includes them ([`Node::take_publication`]).
+//! - A node is current once it has applied everything that was committed when it first found a leader (raft's
+//!   read index). Until then its image may be stale.
+//! - All commands submitted between two calls of [`Node::process`] share one store write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,19 +40,19 @@ use crate::record::encoding;
 use crate::sessions::Sessions;
 use crate::state::features;
 
-/// Commands that wait for a leader to become ready; more are refused.
+/// The maximum number of commands that wait for a new leader to become ready. Further ones are rejected.
 const WAITING_COMMANDS_MAX: usize = 4096;
 
-/// How far a node is on its way from what its store holds to what the quorum knows.
+/// A node's progress from its stored state to the current state of the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CatchUp {
-    /// No leader was asked yet, or none has answered.
+    /// No read index request is in flight.
     Behind,
-    /// The leader was asked how far the log is committed.
+    /// A read index request was sent to the leader.
     Asked,
-    /// Everything up to this index is to be replayed.
+    /// The node must apply all entries up to this index.
     Until(u64),
-    /// It is there, and nobody has been told yet.
+    /// The node has caught up but has not published that yet.
     Reached,
     Done,
 }
@@ -69,24 +67,24 @@ pub struct Node {
     pub(super) wishes: Wishes,
     pub(super) recovery: Recovery,
     catch_up: CatchUp,
-    /// The position of the image that was published last.
+    /// The position of the last published image.
     published: LogPosition,
     pub(super) answered: Vec<(Reply, Outcome)>,
-    /// Some while this node leads and may decide.
+    /// The image with all proposed entries. It is present only while this node is the active controller.
     pub(super) speculative: Option<MetadataImage>,
-    /// When this node last left the leadership for its full disk, in ticks.
+    /// The tick at which this node last resigned because its disk was full.
     pub(super) left_full_disk: Option<u64>,
-    /// The brokers' sessions, while this node decides.
+    /// The broker sessions, while this node is the active controller.
     pub(super) sessions: Option<Sessions>,
     /// The logs of leaderless partitions, while this node is the active controller.
     pub(super) log_reports: LogReports,
-    /// What clients may still create and delete, while this node decides.
+    /// The mutation quota buckets, while this node is the active controller.
     pub(super) buckets: Buckets,
     pub(super) proposals: VecDeque<Proposal>,
     pub(super) spreading: Spreading,
-    /// Commands that came while this node was about to lead.
+    /// Commands that arrived after the election but before this leader was ready.
     waiting: VecDeque<(Command, u128, Reply)>,
-    /// The term in which this node leads, 0 when it does not.
+    /// The term in which this node is the leader, or 0 if it is not.
     leader_term: u64,
     bytes_since_snapshot: u64,
     /// The size of the last snapshot.
@@ -104,27 +102,30 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// What the log has after an entry.
+/// The result of reading the log after an observer's last entry.
 #[derive(Debug)]
 pub enum Rest {
     Entries(Vec<Entry>),
-    /// It does not go back so far: only the whole state helps.
+    /// The entry has been compacted, so the observer needs a snapshot.
     Truncated,
-    /// It has another entry there: the one who asks has followed another log.
+    /// The log has a different entry at that index, so the observer's log has diverged.
     Parted,
 }
 
-/// An answer that waits for its entry, or for the entries it was decided on.
+/// An outcome that is held until the entries that it depends on are applied.
 pub(super) struct Proposal {
     pub(super) at: LogPosition,
     pub(super) outcome: Outcome,
     pub(super) reply: Reply,
-    /// The entry that all brokers have to act by first.
+    /// The index of the entry that all brokers must apply before the reply is sent.
     pub(super) spreads: Option<u64>,
 }
 
 impl Node {
-    /// A node that goes on where its store ends.
+    /// Creates a node that resumes from the state in `store`.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the store cannot be read or raft rejects the configuration.
     pub fn new(
         config: ControllerConfig,
         mut store: Box<dyn RaftStore>,
@@ -174,19 +175,22 @@ impl Node {
         })
     }
 
-    /// This node as a member of the quorum.
+    /// Returns the identity of this node in the quorum.
     pub fn me(&self) -> &Voter {
         &self.config.me
     }
 
-    /// Whether nobody else takes part: this node needs no ticks and no election timeout.
+    /// Returns whether this node is the only member, in which case it needs no ticks or election timeout.
     pub fn is_alone(&self) -> bool {
         let mut members = self.image.voters.members();
         members.next() == Some(self.me()) && members.next().is_none()
     }
 
-    /// Asks for the leadership now. A sole voter has it at once. Raft would give it to a node that knows
-    /// of no voters, too.
+    /// Starts an election, which a sole voter wins immediately. Does nothing on a non-voter, because raft would also
+    /// elect a node that knows no voters.
+    ///
+    /// # Errors
+    /// [`NodeError`] if raft cannot start the election.
     pub fn campaign(&mut self) -> Result<(), NodeError> {
         if self.raw.raft.promotable() && !self.is_recovering_sole_voter() {
             self.raw.campaign()?;
@@ -194,7 +198,7 @@ impl Node {
         Ok(())
     }
 
-    /// Lets the time of one tick pass.
+    /// Advances the node's clock by one tick.
     pub fn tick(&mut self, now_ms: i64) {
         if !self.is_recovering_sole_voter() {
             self.raw.tick();
@@ -207,14 +211,19 @@ impl Node {
         self.bypass_broken_links(now_ms);
         self.tend_partitions(now_ms);
         if self.catch_up == CatchUp::Asked {
-            // The question or its answer may be lost.
+            // The request or its response may have been lost, so send it again.
             self.catch_up = CatchUp::Behind;
         }
     }
 
-    /// Takes a message of another member. One that raft does not want is dropped: it may be old, and
-    /// the sender tries again. So is one for another member: this node may have its address, or be
-    /// the one that came in its place, and must not answer with what that one has promised.
+    /// Handles a message from another member.
+    ///
+    /// A message that raft rejects is dropped: it may be stale, and the sender retries. A message addressed to another
+    /// member is dropped too, because this node may have taken over that member's address or node ID and must not
+    /// respond on its behalf.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the local log has diverged from the cluster or the store fails.
     pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), NodeError> {
         if message.term.cast_unsigned().saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
             tracing::warn!(
@@ -246,7 +255,7 @@ impl Node {
         );
         let own = self.raw.store().store.last();
         if is_of_leader && own.index > 0 && own.history() < history_of(message.term) {
-            // Raft would find out that what is committed here is not, and panic.
+            // Raft would detect that locally committed entries are not committed, and panic.
             return Err(NodeError::Parted);
         }
         self.detect_lost_entries(&message)?;
@@ -259,13 +268,13 @@ impl Node {
         Ok(())
     }
 
-    /// Whether this node leads and decides commands.
+    /// Returns whether this node is the active controller and can execute commands.
     pub fn is_ready(&self) -> bool {
         self.speculative.is_some()
     }
 
-    /// Takes a command; the answer comes out of a later [`Node::process`], or at once when this
-    /// node cannot decide it. `seed` must be fresh randomness.
+    /// Submits a command. `reply` is called after a later [`Node::process`], or immediately if this node cannot execute
+    /// the command. `seed` must be freshly random.
     pub fn submit(&mut self, now_ms: i64, seed: u128, command: Command, reply: Reply) {
         if let Some(outcome) = self.note_heartbeat(&command) {
             self.answered.push((reply, outcome));
@@ -284,10 +293,11 @@ impl Node {
         }
     }
 
-    /// Does everything that raft is ready for: stores and replays. What there is to tell then comes
-    /// out of [`Node::take_publication`], and [`Node::take_messages`] has what others are to get.
+    /// Persists and applies everything that raft has ready. Collect the output with [`Node::take_publication`] and
+    /// [`Node::take_messages`].
     ///
-    /// After an error the node must be dropped: its store is in an unknown state.
+    /// # Errors
+    /// [`NodeError`] on a fatal error. The node must then be dropped, because its store is in an unknown state.
     pub fn process(&mut self, now_ms: i64) -> Result<(), NodeError> {
         loop {
             while self.raw.has_ready() {
@@ -309,8 +319,8 @@ impl Node {
         }
     }
 
-    /// What there is to tell since the last call. Nothing before this node is current: the first image
-    /// that anybody hears of is what the cluster is, and not what this node once knew.
+    /// Returns the output since the last call. It is empty until the node is current, so that a stale image is never
+    /// published.
     pub fn take_publication(&mut self) -> Publication {
         if !matches!(self.catch_up, CatchUp::Reached | CatchUp::Done) {
             return Publication::default();
@@ -363,7 +373,7 @@ impl Node {
         }
         self.replay(ready.take_committed_entries())?;
         let entries = ready.take_entries();
-        // The commit index alone is not worth a write: it is found again.
+        // A change of only the commit index is not persisted, because it can be recovered.
         let hard_state = ready.hs().filter(|_| ready.must_sync());
         if !entries.is_empty() || hard_state.is_some() {
             self.raw.mut_store().append(&entries, hard_state)?;
@@ -404,7 +414,7 @@ impl Node {
         Ok(())
     }
 
-    /// Lets the answers go whose entries are replayed.
+    /// Releases the replies whose entries have been applied.
     fn answer(&mut self) {
         let applied = self.image.last_applied;
         while let Some(proposal) = self.proposals.pop_front_if(|next| next.at <= applied) {
@@ -413,7 +423,7 @@ impl Node {
         self.let_go_what_has_spread();
     }
 
-    /// Starts to decide, once an entry of this leader's own term is replayed.
+    /// Becomes the active controller once an entry of this leader's own term is applied.
     fn become_ready(&mut self, now_ms: i64) {
         let leads = self.raw.raft.state == StateRole::Leader;
         let own_term = self.image.last_applied.term == self.raw.raft.term;
@@ -427,15 +437,14 @@ impl Node {
             let bootstrap = Command::Bootstrap { cluster_id, credentials };
             self.propose(now_ms, 0, &bootstrap, Box::new(|_| {}));
         }
-        // Who was lost with the former leader shall not lead for another session.
+        // A broker that was lost with the previous leader must not keep its leaderships for another session timeout.
         self.fence_silent(now_ms);
         for (command, seed, reply) in std::mem::take(&mut self.waiting) {
             self.submit(now_ms, seed, command, reply);
         }
     }
 
-    /// When nothing is under way, the speculative image says the same as the replayed one: they
-    /// shall also share the memory.
+    /// Makes the speculative image share memory with the applied one when no proposals are in flight.
     fn rebase_speculative(&mut self) {
         if let Some(speculative) = &mut self.speculative
             && speculative.last_applied == self.image.last_applied
@@ -448,7 +457,8 @@ impl Node {
         }
     }
 
-    /// What was proposed may still be committed by the next leader: nobody knows here.
+    /// Drops the leader state. Pending proposals have an unknown outcome, because the next leader may still commit
+    /// them.
     fn lose_leadership(&mut self) {
         self.speculative = None;
         self.sessions = None;
@@ -465,13 +475,13 @@ impl Node {
         }
     }
 
-    /// Answers everything that waits, when the node ends.
+    /// Fails all pending commands when the node stops.
     pub fn fail_all(&mut self) {
         self.lose_leadership();
     }
 
-    /// Messages for other members since the last call, each with the id of its node. A former leader
-    /// would pass on what others have asked it; they ask the new one themselves.
+    /// Returns the outgoing messages since the last call, each with the receiver's node ID. Messages that a former
+    /// leader would forward for other nodes are dropped, because those nodes contact the new leader themselves.
     pub fn take_messages(&mut self) -> Vec<(i32, RaftMessage)> {
         let outgoing = std::mem::take(&mut self.outgoing);
         let probes = self.recovery.take_messages();
@@ -485,8 +495,10 @@ impl Node {
         allowed.filter_map(addressed).chain(probes).collect()
     }
 
-    /// What is replayed after this entry of somebody who follows, and is replayed here too: as much as
-    /// fits, but at least one entry.
+    /// Returns the applied entries after `last` for an observer: up to `bytes_max`, but at least one if there are any.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the store cannot be read.
     pub fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Result<Rest, NodeError> {
         let store = &self.raw.store().store;
         let end = self.image.last_applied.index + 1;
@@ -504,9 +516,8 @@ impl Node {
         }
     }
 
-    /// What a snapshot is due to be made of, if the log has grown enough since the last one: by the
-    /// configured size, and by as much as a snapshot takes, so that a large cluster does not write
-    /// its state again and again.
+    /// Returns the image and a writer if a snapshot is due. The log must have grown by both the configured size and the
+    /// size of the last snapshot, so that a large cluster does not rewrite its state too often.
     pub fn snapshot_due(&mut self) -> Option<(MetadataImage, Arc<dyn SnapshotWriter>)> {
         let grown =
             self.bytes_since_snapshot >= self.config.snapshot_bytes.max(self.snapshot_bytes);
@@ -517,7 +528,10 @@ impl Node {
         Some((self.image.clone(), self.raw.store().store.snapshot_writer()))
     }
 
-    /// Drops what a written snapshot of this size covers from the log.
+    /// Records the size of a written snapshot and compacts the log that it covers.
+    ///
+    /// # Errors
+    /// [`NodeError`] if the store cannot be compacted.
     pub fn snapshot_written(&mut self, at: LogPosition, bytes: usize) -> Result<(), NodeError> {
         self.snapshot_bytes = bytes as u64;
         let kept = self.config.entries_kept(&self.image.voters);
@@ -525,18 +539,18 @@ impl Node {
         Ok(self.raw.mut_store().store.compact(at, kept)?)
     }
 
-    /// What is replayed, published or not.
+    /// Returns the applied image, which may not be published yet.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
-    /// The node that leads, if one is known.
+    /// Returns the leader's node ID, if it is known.
     pub fn leader(&self) -> Option<i32> {
         self.contacts.node_id(self.raw.raft.leader_id, &self.image.voters)
     }
 }
 
-/// Makes all that an entry says true in the image, which holds what came before it.
+/// Applies one log entry to an image that includes all earlier entries.
 pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(), NodeError> {
     let index = entry.index;
     let unreadable = |source| NodeError::Record { index, source };
@@ -558,7 +572,7 @@ pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(
     Ok(())
 }
 
-/// Whether a node may go on with what the log says about the cluster as a whole.
+/// Checks that the image has the configured cluster ID and only supported feature levels.
 pub(crate) fn check_cluster(
     image: &MetadataImage,
     config: &ControllerConfig,
@@ -577,11 +591,11 @@ pub(crate) fn check_cluster(
     Ok(())
 }
 
-/// What an entry costs besides its data, so that many small ones bring a snapshot too.
+/// The size charged per entry in addition to its data, so that many small entries also trigger a snapshot.
 const ENTRY_OVERHEAD: u64 = 128;
 
-/// A term is written down as soon as it is heard of, and none comes after the last one. One election a
-/// second needs a century for so many.
+/// The largest accepted term jump. A term is persisted as soon as it is seen, so a bogus one could exhaust the range.
+/// One election per second takes a century to reach this many.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// A follower must be able to miss one heartbeat without starting an election.
@@ -590,8 +604,8 @@ const HEARTBEAT_TICKS: usize = 2;
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 const MESSAGES_IN_FLIGHT_MAX: usize = 64;
 
-/// Commands that would add more are refused until the followers have caught up.
+/// Above this size of uncommitted entries, commands are rejected until the followers catch up.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// What is replayed between two looks at the messages of others.
+/// The maximum bytes of committed entries to apply in one batch.
 const REPLAYED_BYTES_MAX: u64 = 4 * 1024 * 1024;

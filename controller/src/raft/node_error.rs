@@ -1,4 +1,4 @@
-//! Why a node cannot go on, and what helps.
+//! Fatal errors of a raft node, with advice for the operator.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::store::StoreError;
 use crate::image::ApplyError;
 use crate::record::encoding::RecordError;
 
-/// What ends a node: it must not go on with a state that is not what the log says.
+/// An error that stops the node, because its state could otherwise diverge from the log.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error("{0}")]
@@ -20,7 +20,7 @@ pub enum NodeError {
     Record { index: u64, source: RecordError },
     #[error("entry {index} of the metadata log contradicts the preceding entries: {source}")]
     Apply { index: u64, source: ApplyError },
-    /// It has heard of what is no part of the cluster's metadata any more, or was never.
+    /// The node has metadata that is not, or is no longer, part of the cluster's log.
     #[error(
         "this node's metadata has diverged from the cluster's, because 'barnabas storage \
          only-voter' was used or an old backup was restored. Restart this node: it adopts the \
@@ -38,7 +38,7 @@ pub enum NodeError {
     Feature { name: Arc<str>, level: i16, supported: i16 },
 }
 
-/// The fix for a damaged metadata store.
+/// The fix for a corrupt metadata store.
 const DAMAGED_METADATA_REMEDY: &str = "if this node is the only controller, stop the broker-only nodes and restore the whole \
      directory __cluster_metadata-1 from a backup that was taken while the node was stopped. \
      Later changes to topics, configs and other metadata are lost, but no records are. Without a \
@@ -47,7 +47,7 @@ const DAMAGED_METADATA_REMEDY: &str = "if this node is the only controller, stop
      node then fetches the metadata from the others";
 
 impl NodeError {
-    /// Whether what is stored is not what was written.
+    /// Returns whether the stored metadata is corrupt.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Store(StoreError::Corrupt { .. } | StoreError::Sled { .. })
@@ -64,7 +64,7 @@ impl NodeError {
         }
     }
 
-    /// The error for who runs the node: with what helps, if something does.
+    /// Returns the error message for the operator, including the fix if there is one.
     pub fn with_remedy(&self) -> String {
         if self.is_damage() {
             format!("{self}. To recover: {DAMAGED_METADATA_REMEDY}")

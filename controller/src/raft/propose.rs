@@ -1,9 +1,8 @@
-//! From a command to entries of the log.
+//! Turns a command into proposed log entries.
 //!
-//! What a request asks for is one entry: all of it happens or nothing. What happens to a broker may
-//! change tens of thousands of partitions, each of which is right by itself: that is cut into several
-//! entries, so that none is too large for the messages and the heartbeats between the controllers.
-//! Should the leadership end between them, whoever asked asks again, and the rest follows.
+//! A client request becomes one entry, so it is atomic. A broker event can change tens of thousands of partitions, each
+//! independently. Those records are split into several entries, so that no entry is large enough to delay heartbeats
+//! between the controllers. If leadership is lost in between, the sender retries and the rest is applied.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -16,11 +15,11 @@ use crate::publisher::{Reply, panic_message};
 use crate::record::encoding;
 use crate::state::{Context, Decision, decide};
 
-/// The most records of an entry that is not a request's. A changed partition takes some 80 bytes.
+/// The maximum number of records per entry of a non-atomic command. A partition change takes about 80 bytes.
 pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
 
-/// The most bytes of what a client asks for, as in Kafka: it has to reach the others while the leader's silence
-/// is no reason to elect another.
+/// The maximum record bytes of a client request, as in Kafka. The entry must reach the followers before their election
+/// timeout expires.
 const REQUESTED_BYTES_MAX: usize = 8 << 20;
 
 impl Node {
@@ -80,8 +79,7 @@ impl Node {
         if let (Command::ReportLogs(_), Some(image)) = (command, &self.speculative) {
             self.log_reports.prune(image);
         }
-        // Without records it was decided on everything proposed so far, and must not be told before
-        // that is sure.
+        // Even an outcome without records depends on all earlier proposals, so it waits until they are committed.
         let at =
             self.speculative.as_ref().map_or_else(LogPosition::default, |image| image.last_applied);
         let new = Some(at.index).filter(|_| !records.is_empty());
@@ -104,7 +102,7 @@ impl Node {
         let next = apply(speculative, at, records)
             .map_err(|error| ControllerError::Internal(error.to_string()))?;
         self.raw.propose(Vec::new(), data).map_err(|error| match error {
-            // The leadership is on its way to another, or much waits for the followers.
+            // A leadership transfer is in progress, or too many entries are uncommitted.
             raft::Error::ProposalDropped => ControllerError::NotController { leader: None },
             error => ControllerError::Internal(error.to_string()),
         })?;

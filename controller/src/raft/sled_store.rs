@@ -1,4 +1,4 @@
-//! The raft store on disk: entries and hard state in sled, snapshots as files beside it.
+//! The on-disk raft store: entries and hard state in sled, and snapshots as separate files.
 //!
 //! ```text
 //! <metadata log dir>/__cluster_metadata-1/
@@ -9,7 +9,7 @@
 //!     reserve                              space for a start, and for what frees space, on a full disk
 //! ```
 //!
-//! Keys of the sled tree (numbers big-endian, so that keys sort as numbers do):
+//! Keys of the sled tree (integers are big-endian, so that keys sort numerically):
 //!
 //! ```text
 //! F                       format of this store u32
@@ -20,9 +20,9 @@
 //!
 //! Every value ends in the CRC-32C of key and value. Integers in values are little-endian.
 //!
-//! sled 0.34 does not fsync on Linux and writes values over about 128 KiB to files that it never
-//! syncs. So the store syncs sled's `db` itself after every flush, the directories once after
-//! creation, and cuts entries into pieces far below that size.
+//! sled 0.34 does not fsync on Linux, and writes values over about 128 KiB to separate files that it never fsyncs. The
+//! store therefore fsyncs sled's `db` file after every flush and the directories after creation, and splits entries
+//! into pieces far below that size.
 
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,42 +43,41 @@ mod values;
 use self::files::{DurableMark, SnapshotFiles, sync_dir};
 use self::values::{Key, PIECE_SIZE_MAX};
 
-/// The name of the directory. Kafka 4.x passes over a partition directory of its metadata topic, so
-/// it can start on the log directory with this in it.
+/// The name of the metadata directory. Kafka 4.x ignores partition directories of its metadata topic, so it can still
+/// start on a log directory that contains this one.
 pub const METADATA_DIR: &str = "__cluster_metadata-1";
 
 const SLED_DIR: &str = "raft";
 
-/// The layout described above.
+/// The version of the layout described above.
 const FORMAT: u32 = 1;
 
-/// With less than this left on the disk the reserve is given up, so that a store can always be opened
-/// and what is under way can be finished.
+/// Below this much free space the reserve is released, so that the store can always be opened and pending writes can
+/// complete.
 const SPARE_BYTES: u64 = 2 * 1024 * 1024;
 
-/// What may not use the reserve is refused while the disk has less than this left: the reserve may
-/// have been given up already.
+/// Below this much free space, commands that may not use the reserve are rejected. It includes the size of the reserve,
+/// which may already have been released.
 const ORDINARY_SPARE_BYTES: u64 = SPARE_BYTES + files::RESERVE_BYTES;
 
-/// How many entries are dropped from the front at a time: sled holds a whole batch in memory, many
-/// times over.
+/// The number of entries to compact per batch. sled holds several copies of a batch in memory.
 const ENTRIES_PER_COMPACTION: u64 = 128;
 
-/// sled's own cache: everything that is read again is in the image.
+/// The size of sled's cache. It is small because reads are served from the image.
 const CACHE_BYTES: u64 = 1024 * 1024;
 
-/// Entries and hard state in sled.
+/// A [`RaftStore`] that keeps entries and hard state in sled.
 #[derive(Debug)]
 pub struct SledStore {
     tree: sled::Db,
-    /// A second descriptor of sled's file, to sync it with.
+    /// A second descriptor of sled's file, used for fsync.
     db_file: File,
     path: PathBuf,
     hard_state: HardState,
     truncated: LogPosition,
     /// The terms of the entries after the truncated one.
     terms: Vec<u64>,
-    /// How many pieces each of these entries has.
+    /// The number of pieces of each of these entries.
     pieces: Vec<u16>,
     snapshots: Arc<SnapshotFiles>,
     durable: DurableMark,
@@ -87,14 +86,17 @@ pub struct SledStore {
 }
 
 impl SledStore {
-    /// Opens the store in a metadata log directory, or makes a new one.
+    /// Opens or creates the store in a metadata log directory.
     ///
-    /// On a full disk the reserve is given up, since opening needs some room.
+    /// On a full disk the reserve is released, because opening needs some space.
+    ///
+    /// # Errors
+    /// [`StoreError`] if the store is corrupt, has a newer format or cannot be accessed.
     pub fn open(metadata_log_dir: &Path) -> Result<SledStore, StoreError> {
         Self::open_folder(metadata_log_dir, METADATA_DIR)
     }
 
-    /// The same in a folder of another name.
+    /// Like [`SledStore::open`], with a different directory name.
     pub(crate) fn open_folder(
         metadata_log_dir: &Path,
         folder: &str,
@@ -144,12 +146,12 @@ impl SledStore {
         Ok(store)
     }
 
-    /// Makes an empty store one that can be relied on. The mark comes last: a start that finds none
-    /// knows that nothing was promised yet, and that what it finds may be half made.
+    /// Initializes an empty store. The durable mark is created last: if a startup does not find it, nothing has been
+    /// acknowledged and the store may be incomplete.
     fn format(&mut self, metadata_log_dir: &Path) -> Result<(), StoreError> {
         let mut batch = sled::Batch::default();
         values::put(&mut batch, &Key::Format, &FORMAT.to_le_bytes());
-        // Synced with the first entry.
+        // This is fsynced with the first entry.
         self.tree.apply_batch(batch).map_err(|source| self.sled_error(source))?;
         if self.durable.exists() {
             return Ok(());
@@ -163,7 +165,7 @@ impl SledStore {
         self.durable.create()
     }
 
-    /// Reads everything there is and checks it.
+    /// Loads and validates the whole store.
     fn load(&mut self) -> Result<(), StoreError> {
         let format = self.get(&Key::Format)?.and_then(|value| value.try_into().ok());
         match format.map(u32::from_le_bytes) {
@@ -199,7 +201,7 @@ impl SledStore {
         Ok(())
     }
 
-    /// Notes term and piece count of every entry; none may be missing or incomplete.
+    /// Loads the term and piece count of every entry, and checks that none is missing or incomplete.
     fn load_entries(&mut self) -> Result<(), StoreError> {
         let mut next = (self.truncated.index + 1, 0);
         let mut parts = 0;
@@ -229,8 +231,8 @@ impl SledStore {
         Ok(())
     }
 
-    /// Log and snapshot must join up. A snapshot ahead of the log is one from the leader whose
-    /// installation was cut off: it is finished.
+    /// Checks that there is no gap between the snapshot and the log. A snapshot ahead of the log came from the leader
+    /// and its installation was interrupted, so this completes it.
     fn meet_snapshot(&mut self) -> Result<(), StoreError> {
         let newest = self.snapshots.newest();
         let snapshot = newest.unwrap_or_default();
@@ -260,8 +262,8 @@ impl SledStore {
         self.durable.set(snapshot)
     }
 
-    /// Drops the entries up to this index, which is one of them. Not synced: if it is lost, the
-    /// entries are there again and a snapshot covers them.
+    /// Removes the entries up to and including `index`. This is not fsynced: after a crash the entries reappear, and a
+    /// snapshot covers them.
     fn drop_front(&mut self, index: u64) -> Result<(), StoreError> {
         let dropped = usize::try_from(index - self.truncated.index).unwrap_or(usize::MAX);
         let term = self.term(index).unwrap_or_default();
@@ -286,7 +288,7 @@ impl SledStore {
         Ok(Some(value.to_vec()))
     }
 
-    /// Makes a batch durable.
+    /// Applies a batch and fsyncs it.
     fn write(&self, batch: sled::Batch) -> Result<(), StoreError> {
         self.tree
             .apply_batch(batch)
@@ -295,7 +297,7 @@ impl SledStore {
         self.db_file.sync_data().map_err(files::io("sync", &self.path))
     }
 
-    /// Where an entry's term and piece count stand.
+    /// Returns the position of an entry in `terms` and `pieces`.
     fn offset(&self, index: u64) -> Option<usize> {
         usize::try_from(index.checked_sub(self.truncated.index + 1)?).ok()
     }
@@ -450,7 +452,7 @@ impl RaftStore for SledStore {
     fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool {
         let has_free = |needed| files::free_bytes(&self.path).is_none_or(|free| free >= needed);
         if has_free(ORDINARY_SPARE_BYTES + bytes as u64) {
-            // A disk that has been full and is so no more.
+            // Recreate the reserve if it was released while the disk was full.
             self.has_reserve = self.has_reserve || files::fill_reserve(&self.path);
             return true;
         }
@@ -467,8 +469,8 @@ impl RaftStore for SledStore {
     }
 }
 
-/// Opens sled. It asserts where it meets damage, so a panic is taken for damage too. Its own
-/// snapshot of the page table is only a shortcut: when it cannot be read, sled does without.
+/// Opens sled. sled asserts on corrupt data, so a panic counts as corruption. Its page table snapshot is only an
+/// optimization, so an unreadable one is removed and the open is retried.
 fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
     let sled_dir = path.join(SLED_DIR);
     let first = match try_open_sled(&sled_dir) {
@@ -483,8 +485,8 @@ fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
     try_open_sled(&sled_dir).map_err(|source| sled_error(path, source))
 }
 
-/// sled locks its file, and a store that was dropped in this process holds the lock until sled's
-/// own threads have noticed. Other processes are kept out by the log directory's lock.
+/// Retries while sled's file is locked: a store that this process dropped holds the lock until sled's threads have
+/// exited. The log directory's lock excludes other processes.
 fn try_open_sled(sled_dir: &Path) -> sled::Result<sled::Db> {
     const ATTEMPTS: u32 = 100;
     const PAUSE: Duration = Duration::from_millis(20);

@@ -1,4 +1,4 @@
-//! The bytes of a snapshot: an image, written so that damage is noticed.
+//! The snapshot format: a metadata image with a checksum.
 //!
 //! ```text
 //! snapshot := magic "BNMETA" (6), format u16 (1), index u64, term u64, length u64,
@@ -10,13 +10,13 @@
 use crate::image::{ApplyError, LogPosition, MetadataImage};
 use crate::record::encoding::{self, RecordError};
 
-/// What a snapshot begins with.
+/// The first bytes of a snapshot.
 pub const MAGIC: &[u8; 6] = b"BNMETA";
 const FORMAT: u16 = 1;
 const HEADER_SIZE: usize = 6 + 2 + 8 + 8 + 8;
 const CRC_SIZE: usize = 4;
 
-/// Why bytes are not a snapshot that this release reads.
+/// An error while decoding a snapshot.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     #[error("it is truncated at {0} bytes")]
@@ -33,7 +33,7 @@ pub enum SnapshotError {
     Apply(#[from] ApplyError),
 }
 
-/// The bytes of this image.
+/// Encodes an image as a snapshot.
 pub fn encode(image: &MetadataImage) -> Vec<u8> {
     let LogPosition { index, term } = image.last_applied;
     let mut out = Vec::new();
@@ -50,7 +50,10 @@ pub fn encode(image: &MetadataImage) -> Vec<u8> {
     out
 }
 
-/// The image in these bytes.
+/// Decodes a snapshot into an image.
+///
+/// # Errors
+/// [`SnapshotError`] if the snapshot is corrupt or has a newer format.
 pub fn decode(bytes: &[u8]) -> Result<MetadataImage, SnapshotError> {
     let position = check(bytes)?;
     let records = &bytes[HEADER_SIZE..bytes.len() - CRC_SIZE];
@@ -62,7 +65,10 @@ pub fn decode(bytes: &[u8]) -> Result<MetadataImage, SnapshotError> {
     Ok(image)
 }
 
-/// The position of a snapshot whose bytes are whole.
+/// Validates the header and checksum of a snapshot and returns its position.
+///
+/// # Errors
+/// [`SnapshotError`] if the snapshot is corrupt or has a newer format.
 pub fn check(bytes: &[u8]) -> Result<LogPosition, SnapshotError> {
     let Some((body, stored)) = bytes.split_last_chunk::<CRC_SIZE>() else {
         return Err(SnapshotError::Truncated(bytes.len()));

@@ -1,25 +1,25 @@
-//! Answers about access wait until all brokers act by them: whoever was told that somebody may do
-//! something, or may not any more, turns to any broker next.
+//! Delays the replies to ACL, SCRAM and delegation token changes until all brokers have applied them, because the
+//! client may connect to any broker next.
 //!
-//! Brokers say at once how far they are when access has changed (`broker/src/run/lifecycle.rs`).
+//! Brokers send a heartbeat immediately after they apply such a change (`broker/src/run/lifecycle.rs`).
 
 use super::node::{Node, Proposal};
 use crate::command::Outcome;
 use crate::publisher::Reply;
 
-/// Nobody waits for longer: a broker may have died just now, and what was decided holds.
+/// The maximum delay of a reply. A broker may have just died, and the change is committed regardless.
 const WAIT_MS_MAX: i64 = 1000;
 
-/// What waits, at a leader.
+/// The replies that the leader is delaying.
 #[derive(Default)]
 pub(super) struct Spreading {
-    /// The last entry of this leader that gives or takes access.
+    /// The index of this leader's last entry that grants or revokes access.
     changed_at: u64,
     waiting: Vec<Waiting>,
 }
 
 struct Waiting {
-    /// The entry that all brokers are to act by.
+    /// The index of the entry that all brokers must apply.
     index: u64,
     deadline_ms: i64,
     outcome: Outcome,
@@ -27,8 +27,8 @@ struct Waiting {
 }
 
 impl Spreading {
-    /// Notes an entry about access, if there is a new one; says for which one an answer has to wait. What
-    /// is there already may have been said a moment ago.
+    /// Records the index of a new access change, if any, and returns the index that a reply must wait for. A command
+    /// that changes nothing waits too, because an identical change may have been made just before.
     pub(super) fn note(&mut self, new: Option<u64>) -> u64 {
         self.changed_at = new.unwrap_or(self.changed_at);
         self.changed_at
@@ -36,7 +36,7 @@ impl Spreading {
 }
 
 impl Node {
-    /// An answer whose entry is replayed here.
+    /// Releases the reply of an applied proposal, or delays it if it changes access.
     pub(super) fn let_go(&mut self, Proposal { outcome, reply, spreads, .. }: Proposal) {
         match spreads {
             None => self.answered.push((reply, outcome)),
@@ -47,8 +47,8 @@ impl Node {
         }
     }
 
-    /// Lets the answers go that need not wait any more. Who does not lead does not know of the brokers,
-    /// and nothing waits there.
+    /// Releases the delayed replies that have propagated or timed out. A node that is no longer the leader does not
+    /// track brokers, so it releases all of them.
     pub(super) fn let_go_what_has_spread(&mut self) {
         let me = self.me().node_id;
         let applied =

@@ -1,7 +1,7 @@
-//! What a node starts from: its newest snapshot, or the first one of a new cluster.
+//! Chooses the image that a node starts from: its newest snapshot, or the initial snapshot of a new cluster.
 //!
-//! Every log begins with a snapshot that says who votes, the same on all first voters. So an empty node
-//! can only be filled with a snapshot too, and never takes part under voters that it guessed.
+//! Every log starts with a snapshot that lists the voters and is identical on all initial voters. An empty node can
+//! therefore catch up only through a snapshot, and never acts on a guessed voter set.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::config::ControllerConfig;
 use crate::image::voters::VoterSet;
 use crate::image::{LogPosition, MetadataImage};
 
-/// Where the log of a new cluster begins. It must not be 0, which is where an empty node's log ends.
+/// The position of a new cluster's initial snapshot. It must not be 0, which is the log end of an empty node.
 const FIRST: LogPosition = LogPosition { index: 1, term: 1 };
 
-/// The image to go on from, with the size of its snapshot.
+/// Returns the image to start from and the size of its snapshot.
 pub(super) fn start_image(
     store: &mut dyn RaftStore,
     config: &ControllerConfig,
@@ -25,7 +25,7 @@ pub(super) fn start_image(
     let image = match newest {
         Some((at, bytes)) => {
             let image = snapshot::decode(&bytes)?;
-            // The stop may have come between the snapshot and this.
+            // The node may have stopped between writing the snapshot and compacting the log.
             store.compact(at, config.entries_kept(&image.voters))?;
             image
         }
@@ -52,8 +52,8 @@ pub(super) fn start_image(
     install(store, image, at)
 }
 
-/// Whether the voters are to be written anew: a release that knew none has made this metadata, for
-/// its only voter; or the only voter's directory has got another id, which concerns nobody else.
+/// Returns whether the voter set must be rewritten to this node alone: either an earlier single-node release wrote the
+/// metadata without voters, or the sole voter has a new directory ID, which affects no other node.
 fn is_mine_alone(stored: &VoterSet, config: &ControllerConfig) -> bool {
     let mut members = stored.members();
     match (members.next(), members.next()) {
@@ -74,26 +74,26 @@ pub(super) fn install(
     Ok((image, bytes.len() as u64))
 }
 
-/// An image that says which cluster this is: as old as it may be, since that never changes. `None`
-/// where the node has not heard of any.
+/// Returns an image that identifies the cluster, or `None` if the node has no metadata. It may be stale, because the
+/// cluster ID never changes.
 pub(crate) fn newest_with_cluster(
     store: &dyn RaftStore,
 ) -> Result<Option<MetadataImage>, NodeError> {
     if let Some((_, bytes)) = store.read_snapshot()? {
         return Ok(Some(snapshot::decode(&bytes)?));
     }
-    // Without a snapshot only a release that named no voters has written entries.
+    // Only an earlier release without voter sets writes entries without a snapshot.
     let image = replay_all(store)?;
     Ok(image.cluster_id.is_some().then_some(image))
 }
 
-/// The image after the whole log, which is all committed where there is one voter.
+/// Returns the image after replaying the whole log, which is fully committed on a sole voter.
 pub(super) fn replay_all(store: &dyn RaftStore) -> Result<MetadataImage, NodeError> {
     let mut image = match store.read_snapshot()? {
         Some((_, bytes)) => snapshot::decode(&bytes)?,
         None => MetadataImage::default(),
     };
-    // One at a time: what is replayed need not be in memory.
+    // Read one entry at a time to bound the memory use.
     while image.last_applied < store.last() {
         let next = image.last_applied.index + 1;
         for entry in store.entries(next, next + 1, u64::MAX)? {

@@ -1,4 +1,4 @@
-//! What a node says of the quorum.
+//! Reports the state of the quorum, for DescribeQuorum.
 
 use raft::StateRole;
 
@@ -10,7 +10,7 @@ use crate::publisher::Reply;
 use crate::status::{QuorumStatus, VoterStatus};
 
 impl Node {
-    /// The state of the quorum as this node sees it.
+    /// Returns this node's view of the quorum.
     pub fn quorum_status(&self) -> QuorumStatus {
         let raft = &self.raw.raft;
         let members = &self.image.voters;
@@ -33,11 +33,11 @@ impl Node {
         if self.raw.raft.state != StateRole::Leader {
             return None;
         }
-        // A leader never misses itself.
+        // The leader is always in contact with itself.
         if voter == self.me() { Some(0) } else { self.contacts.silent_ms(voter) }
     }
 
-    /// Answers with the state of the quorum, which only its leader knows.
+    /// Replies with the state of the quorum. Only the leader knows the progress of all members.
     pub(super) fn describe_quorum(&mut self, reply: Reply) {
         if !self.is_ready() {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));

@@ -1,8 +1,8 @@
-//! What a raft node keeps across restarts, behind one trait.
+//! The [`RaftStore`] trait for the durable state of a raft node, and its adapter for the raft crate.
 //!
-//! A store holds a hard state (term, vote), the entries after a truncation point, and the newest
-//! snapshot. What `append` was given is on stable storage when it returns: raft's promises rest on
-//! that. After an error a store must not be used again, because what it holds is not known.
+//! A store holds the hard state (term and vote), the entries after a truncation point, and the newest snapshot. Raft's
+//! guarantees require that `append` is durable when it returns. A store must not be used after an error, because its
+//! contents are then unknown.
 
 use std::cell::Cell;
 use std::io;
@@ -19,7 +19,7 @@ use crate::image::LogPosition;
 use crate::image::voters::VoterSet;
 use crate::record::encoding;
 
-/// Why the store cannot be opened, read or written.
+/// An error while opening, reading or writing the store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("cannot {action} {}: {source}", path.display())]
@@ -36,7 +36,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// The same of a store whose copy in `copy` was used in its stead.
+    /// Rewrites the error's path from a temporary `copy` of the store to the `original`.
     pub(crate) fn of_original(mut self, original: &Path, copy: &Path) -> Self {
         let (Self::Io { path, .. }
         | Self::Sled { path, .. }
@@ -51,40 +51,40 @@ impl StoreError {
 
 /// The durable state of a raft node.
 pub trait RaftStore: Send + std::fmt::Debug {
-    /// Term, vote and a commit index that may be older than the real one.
+    /// Returns the term, the vote and a commit index that may be stale.
     fn hard_state(&self) -> HardState;
 
-    /// The entry before the first one kept; its index and term stay known.
+    /// Returns the position of the entry before the first retained one.
     fn truncated(&self) -> LogPosition;
 
-    /// The newest entry, which is [`RaftStore::truncated`] when no entry is kept.
+    /// Returns the position of the last entry, or [`RaftStore::truncated`] if the log is empty.
     fn last(&self) -> LogPosition;
 
-    /// The term of an entry from the truncated one to the last.
+    /// Returns the term of an entry between the truncation point and the last entry, inclusive.
     fn term(&self, index: u64) -> Option<u64>;
 
-    /// Entries `low..high`, as many as fit into `bytes_max` but at least one.
+    /// Returns the entries `low..high`, up to `bytes_max` but at least one.
     fn entries(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, StoreError>;
 
-    /// Appends entries after dropping those from the first one's index on, and sets the hard state,
-    /// all or nothing. Durable on return.
+    /// Atomically and durably appends entries and sets the hard state. Existing entries from the first new index onward
+    /// are truncated.
     fn append(
         &mut self,
         entries: &[Entry],
         hard_state: Option<&HardState>,
     ) -> Result<(), StoreError>;
 
-    /// The newest snapshot's position and bytes.
+    /// Returns the position and bytes of the newest snapshot.
     fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError>;
 
-    /// What writes snapshots from another thread.
+    /// Returns a writer that can write snapshots from another thread.
     fn snapshot_writer(&self) -> Arc<dyn SnapshotWriter>;
 
-    /// Drops entries that a written snapshot covers, except the newest `keep` of them, which
-    /// followers that lag a little still need. Need not be durable.
+    /// Removes the entries that a written snapshot covers, except the last `keep`, which slightly lagging followers
+    /// still need. This need not be durable.
     fn compact(&mut self, snapshot: LogPosition, keep: u64) -> Result<(), StoreError>;
 
-    /// Makes a snapshot that the leader sent the whole state: no entry is left. Durable on return.
+    /// Durably replaces the whole log with a snapshot from the leader.
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError>;
 
     /// Returns whether this store may be an old copy that lacks votes or acknowledged entries.
@@ -93,24 +93,23 @@ pub trait RaftStore: Send + std::fmt::Debug {
     /// Sets what [`RaftStore::is_restored`] returns. Durable on return.
     fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError>;
 
-    /// Whether the disk has room for this many more bytes and something to spare. What may use the
-    /// reserve has room for longer.
+    /// Returns whether the disk has space for `bytes` plus a margin. The margin is smaller with `may_use_reserve`.
     fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool;
 }
 
-/// Writes snapshots; used by one thread at a time.
+/// Writes snapshots. Only one thread uses it at a time.
 pub trait SnapshotWriter: Send + Sync + std::fmt::Debug {
-    /// The snapshot is durable, and the newest one, when this returns.
+    /// Durably writes a snapshot, which becomes the newest one.
     fn write(&self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError>;
 }
 
-/// What an entry says, in our own encoding. It tells by itself what type of entry it is from, so it is
-/// all that a store must keep besides position and term.
+/// Returns the encoded content of an entry. The content identifies the entry type, so a store needs to keep only the
+/// content, index and term.
 pub(crate) fn content(entry: &Entry) -> &Bytes {
     if entry.get_entry_type() == EntryType::EntryNormal { &entry.data } else { &entry.context }
 }
 
-/// The entry that says this.
+/// Rebuilds an entry from its position and content.
 pub(crate) fn entry_of(at: LogPosition, content: Vec<u8>) -> Entry {
     let mut entry = Entry { index: at.index, term: at.term, ..Entry::default() };
     if encoding::is_voters_entry(&content) {
@@ -122,22 +121,21 @@ pub(crate) fn entry_of(at: LogPosition, content: Vec<u8>) -> Entry {
     entry
 }
 
-/// A [`RaftStore`] in the form that the raft crate reads.
+/// Adapts a [`RaftStore`] to the raft crate's `Storage` trait.
 #[derive(Debug)]
 pub(crate) struct RaftStorage {
     pub(crate) store: Box<dyn RaftStore>,
     conf_state: ConfState,
-    /// Where the snapshot ends that the node started from.
+    /// The index of the snapshot that the node started from.
     applied_at_start: u64,
-    /// Entries that were appended and not applied yet, so that applying need not read them back.
+    /// A cache of the entries that are appended but not yet applied.
     recent: std::collections::VecDeque<Entry>,
-    /// Whether a member needs a snapshot and the newest one does not know that member yet: raft
-    /// cannot use it there.
+    /// Whether a member needs a snapshot but is not listed in the newest one, which raft would then refuse to install.
     needs_newer_snapshot: Cell<bool>,
 }
 
 impl RaftStorage {
-    /// `members` and `applied_at_start` are those of the image that the node starts from.
+    /// Creates the adapter. `members` and `applied_at_start` come from the image that the node starts from.
     pub(crate) fn new(
         store: Box<dyn RaftStore>,
         members: &VoterSet,
@@ -156,7 +154,7 @@ impl RaftStorage {
         self.conf_state = conf_state;
     }
 
-    /// Whether somebody waits for a snapshot that is yet to be written.
+    /// Returns whether a member is waiting for a new snapshot.
     pub(crate) fn needs_newer_snapshot(&self) -> bool {
         self.needs_newer_snapshot.get()
     }
@@ -189,7 +187,7 @@ impl RaftStorage {
         self.store.install_snapshot(at, bytes)
     }
 
-    /// Lets go of entries that have been applied.
+    /// Evicts the applied entries from the cache.
     pub(crate) fn applied(&mut self, index: u64) {
         while self.recent.front().is_some_and(|entry| entry.index <= index) {
             self.recent.pop_front();
@@ -269,7 +267,7 @@ impl Storage for RaftStorage {
     }
 }
 
-/// A snapshot as raft wants it.
+/// Builds a snapshot in the raft crate's format.
 pub(super) fn snapshot_of(at: LogPosition, data: Bytes, members: &VoterSet) -> Snapshot {
     let mut snapshot = Snapshot { data, ..Snapshot::default() };
     let metadata = snapshot.mut_metadata();

@@ -1,9 +1,9 @@
-//! Most voters are gone for good: by an operator's word one that is left decides alone from now on.
+//! Unsafe recovery from the permanent loss of a majority: an operator makes a surviving node the sole voter.
 //!
-//! Nothing here can know whether the others had more, or live and go on without this one. Their disks
-//! must never come back: with them the former voters would have a majority of their own. Brokers that
-//! did not vote may live, and have records that this node lacks. They know metadata that it lacks, too: so a
-//! new history begins ([`LogPosition::history`]), which nobody takes for the rest of the old one.
+//! This node cannot know whether the other voters had more entries or are still running. Their disks must never return,
+//! because the former voters could form their own majority. Broker-only nodes may still be running, with records and
+//! metadata that this node lacks. The recovery therefore starts a new history ([`LogPosition::history`]), which no node
+//! mistakes for a continuation of the old log.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use crate::image::topics::{NO_LEADER, PartitionRegistration};
 use crate::image::voters::{Voter, VoterSet};
 use crate::image::{LogPosition, MetadataImage};
 
-/// Living brokers may have heard of later epochs of their partitions than this node: so many are left
-/// out, that none is begun twice.
+/// The number of partition and leader epochs to skip. Running brokers may have seen later epochs than this node, and no
+/// epoch may be used twice.
 const EPOCHS_LEFT_OUT: i32 = 1000;
 
-/// And they may have been given producer ids of which this node has not heard: a thousand blocks.
+/// The number of producer IDs to skip (1,000 blocks), because brokers may hold blocks that this node has not seen.
 const PRODUCER_IDS_LEFT_OUT: i64 = 1_000_000;
 
-/// Why a stopped node cannot decide alone.
+/// The reason that a stopped node cannot become the sole voter.
 #[derive(Debug, thiserror::Error)]
 pub enum SurvivorError {
     #[error("{0}")]
@@ -37,31 +37,31 @@ pub enum SurvivorError {
     Alone,
 }
 
-/// All that a stopped node knows, and who is gone.
+/// A planned unsafe recovery: the metadata of a stopped node and the voters that are lost.
 #[derive(Debug)]
 pub struct Survivor {
     me: Voter,
     known: MetadataImage,
-    /// The node ids of the other voters.
+    /// The node IDs of the other voters.
     gone: Vec<i32>,
 }
 
-/// What a partition loses with the former voters.
+/// The records that a partition loses along with the former voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// A replica is left that has everything that was committed.
+    /// A remaining replica has all committed records.
     Nothing,
-    /// Those that are left were not in sync.
+    /// The remaining replicas were not in sync, so the newest records may be lost.
     Newest,
     /// No replica is left.
     Everything,
 }
 
 impl Survivor {
-    /// Looks at a stopped node. What it has not heard to be committed counts too: some of it may be.
+    /// Reads the metadata of a stopped node. Entries not known to be committed are included, because they may be.
     ///
     /// # Errors
-    /// It has nothing to go on with, or nobody to do without.
+    /// The store cannot be read, the node has no metadata, or it is already the sole voter.
     pub fn look(store: &dyn RaftStore, me: Voter) -> Result<Self, SurvivorError> {
         let known = start::replay_all(store)?;
         if known.cluster_id.is_none() {
@@ -78,15 +78,17 @@ impl Survivor {
         Ok(Survivor { me, known, gone })
     }
 
+    /// Returns the node's metadata.
     pub fn known(&self) -> &MetadataImage {
         &self.known
     }
 
-    /// The node ids of the former voters.
+    /// Returns the node IDs of the former voters.
     pub fn gone(&self) -> &[i32] {
         &self.gone
     }
 
+    /// Returns the data loss that the recovery causes for a partition.
     pub fn loss(&self, partition: &PartitionRegistration) -> Loss {
         let left = self.left(&partition.replicas);
         if left.iter().any(|id| partition.is_safe(*id)) {
@@ -98,18 +100,17 @@ impl Survivor {
         }
     }
 
-    /// Makes the node the only voter, with all that it knows. Partitions count on the former voters no
-    /// more.
+    /// Makes the node the sole voter, and removes the former voters from the leadership and ISR of all partitions.
     ///
     /// # Errors
-    /// The store fails.
+    /// The store cannot be written.
     pub fn decide_alone(self, store: &mut dyn RaftStore) -> Result<(), SurvivorError> {
         let hard_state = store.hard_state();
         let last = self.known.last_applied;
         let at = LogPosition { term: last.term.max(hard_state.term), ..last }.next_history();
         let partitions = self.partitions();
         let voters = Arc::new(VoterSet::of(vec![self.me]));
-        // What was said about the votes of others belongs to those who are gone.
+        // The controller registrations and voter overrides belong to the old quorum.
         let controllers = ControllersImage::default();
         let given = self.known.producer_ids;
         let next_producer_id = given.next_producer_id.saturating_add(PRODUCER_IDS_LEFT_OUT);
@@ -119,7 +120,7 @@ impl Survivor {
             let replayed = image.replay(&partition);
             replayed.map_err(|source| NodeError::Apply { index: at.index, source })?;
         }
-        // First the term: no log may be ahead of it.
+        // Persist the term first, because the log must never be ahead of it.
         let hard_state = HardState { term: at.term, vote: 0, ..hard_state };
         store.append(&[], Some(&hard_state)).map_err(NodeError::from)?;
         start::install(store, image, at)?;
@@ -148,7 +149,7 @@ impl Survivor {
         let heirs = [&in_sync, &eligible, &self.left(&partition.replicas)];
         let heirs = heirs.into_iter().find(|heirs| !heirs.is_empty());
         let Some(leader) = heirs.and_then(|heirs| self.best(heirs, partition)) else {
-            // It waits for a replica that is gone, until somebody gives it another one or deletes it.
+            // The partition stays offline until an operator reassigns or deletes it.
             return next;
         };
         next.leader = leader;
@@ -159,7 +160,7 @@ impl Survivor {
         next
     }
 
-    /// Who led last goes on; otherwise this node is sure to be there, and others are as far as it knows.
+    /// Prefers the last leader, then this node, which is certain to be running, and then brokers that were last active.
     fn best(&self, heirs: &[i32], partition: &PartitionRegistration) -> Option<i32> {
         let led_last = |id| match partition.leader {
             NO_LEADER => partition.last_known_elr.first() == Some(&id),

@@ -1,4 +1,4 @@
-//! Nodes under commands: one on its own, and three against each other.
+//! Tests of raft nodes, as a sole voter and in a three-node quorum.
 
 use protocol_codec::Uuid;
 

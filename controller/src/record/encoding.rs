@@ -1,17 +1,16 @@
-//! The bytes of records, on disk and between controllers.
+//! The binary encoding of metadata records, on disk and between controllers.
 //!
-//! An entry of the log is one format byte and then records, one after the other:
+//! A log entry is a format byte followed by a sequence of records:
 //!
 //! ```text
 //! entry   := format u8 (1), record*
 //! record  := kind u8, version u8, readable_from u8, length u32, body (length bytes)
 //! ```
 //!
-//! A kind that this code reads up to version R is read when `readable_from <= R`. If the record's
-//! own version is above R, its body may go on after the fields known here; the rest is passed over.
-//! An unknown kind has R = 0, so it is passed over when its writer marked it with `readable_from` 0
-//! (nothing breaks when it is lost) and refused otherwise. So a rollback reads what a newer release
-//! wrote unless that release said that it must not, and what is refused is refused in one sentence.
+//! If this release knows a kind up to version R, it reads a record when `readable_from <= R`. If the record's own
+//! version is above R, any bytes after the known fields are skipped. An unknown kind has R = 0, so it is skipped if its
+//! writer set `readable_from` to 0, and rejected otherwise. After a rollback, an older release can therefore read the
+//! records of a newer one, unless the newer one marked them as required.
 
 use std::sync::Arc;
 
@@ -27,19 +26,19 @@ use crate::image::voters::{Voter, VoterSet};
 
 mod security;
 
-/// The layout of an entry as a whole.
+/// The format byte of an ordinary entry.
 const ENTRY_FORMAT: u8 = 1;
 
-/// What an entry begins with that changes the voters: the same layout, but raft must know it too, so
-/// that a release which does not change voters must refuse it.
+/// The format byte of a voter change entry. The layout is the same, but raft must act on the entry, so a release
+/// without voter changes must reject it.
 const VOTERS_ENTRY_FORMAT: u8 = 2;
 
 const RECORD_HEADER_SIZE: usize = 7;
 
-/// The version that this code writes of every kind, and reads up to. All kinds are at their first.
+/// The version that this release writes, and the highest that it reads, for every kind.
 const RECORD_VERSION: u8 = 1;
 
-// The kinds. A number is never used again for another thing.
+// The record kinds. A number is never reused.
 const CLUSTER_ID: u8 = 1;
 const FEATURE_LEVEL: u8 = 2;
 const REGISTER_BROKER: u8 = 3;
@@ -63,7 +62,7 @@ const REGISTER_CONTROLLER: u8 = 20;
 const DELETED_TOPIC: u8 = 21;
 const LAST_KIND: u8 = DELETED_TOPIC;
 
-/// Why an entry cannot be read.
+/// An error while decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("the entry has format {0}, a newer release wrote it; this one reads format 1")]
@@ -86,13 +85,13 @@ pub enum RecordError {
 }
 
 impl RecordError {
-    /// Whether a newer release can read it.
+    /// Returns whether the entry was written by a newer release, rather than being corrupt.
     pub fn is_newer(&self) -> bool {
         matches!(self, Self::NewerEntry(_) | Self::NewerRecord { .. })
     }
 }
 
-/// The bytes of an entry that holds these records.
+/// Encodes records as a log entry.
 pub fn encode_entry<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>) -> Vec<u8> {
     let mut out = vec![ENTRY_FORMAT];
     for record in records {
@@ -101,7 +100,10 @@ pub fn encode_entry<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>) -
     out
 }
 
-/// The records of an entry.
+/// Decodes the records of a log entry.
+///
+/// # Errors
+/// [`RecordError`] if the entry is corrupt or requires a newer release.
 pub fn decode_entry(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordError> {
     let mut reader = Reader::new(bytes, "an entry");
     match reader.u8()? {
@@ -111,19 +113,19 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordError> {
     decode_records(reader)
 }
 
-/// The bytes of an entry that makes these the members of the quorum.
+/// Encodes an entry that sets the members of the quorum.
 pub(crate) fn encode_voters_entry(voters: &Arc<VoterSet>) -> Vec<u8> {
     let mut out = vec![VOTERS_ENTRY_FORMAT];
     encode_record(&MetadataRecord::Voters(voters.clone()), &mut out);
     out
 }
 
-/// Whether these are the bytes of an entry that changes the voters.
+/// Returns whether `bytes` is a voter change entry.
 pub(crate) fn is_voters_entry(bytes: &[u8]) -> bool {
     bytes.first() == Some(&VOTERS_ENTRY_FORMAT)
 }
 
-/// The members of the quorum from such an entry on.
+/// Decodes the quorum members from a voter change entry.
 pub(crate) fn decode_voters_entry(bytes: &[u8]) -> Result<Arc<VoterSet>, RecordError> {
     let mut reader = Reader::new(bytes, "an entry");
     match reader.u8()? {
@@ -147,7 +149,7 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     out[start + 3..start + RECORD_HEADER_SIZE].copy_from_slice(&length);
 }
 
-/// The records of a sequence without a format byte before it.
+/// Decodes a sequence of records that has no format byte.
 pub(crate) fn decode_record_sequence(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordError> {
     decode_records(Reader::new(bytes, "a sequence of records"))
 }
@@ -160,7 +162,7 @@ fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecord>, RecordE
     Ok(records)
 }
 
-/// `None` for a record of a newer release that may be left out.
+/// Decodes one record. Returns `None` for a skippable record from a newer release.
 fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
     let kind = reader.u8()?;
     let version = reader.u8()?;
@@ -179,8 +181,8 @@ fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, Reco
     Ok(Some(record))
 }
 
-/// A release that knows no voters takes a node for the only one, so it may go back to one if it is.
-/// A release that skips `DeletedTopic` only keeps logs that it could delete.
+/// Returns whether an older release may skip the record. A release without voter sets assumes a sole voter, which is
+/// correct if there is one member. A release that skips `DeletedTopic` only keeps logs that it could delete.
 fn may_be_left_out(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::Voters(set) if set.members().count() == 1)
         || matches!(record, MetadataRecord::DeletedTopic { .. })
@@ -281,7 +283,7 @@ fn encode_body(record: &MetadataRecord, w: &mut Writer<'_>) {
     }
 }
 
-/// `None` for an unknown kind.
+/// Decodes a record body. Returns `None` for an unknown kind.
 fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
     Ok(Some(match kind {
         CLUSTER_ID => MetadataRecord::ClusterId { cluster_id: r.string()? },

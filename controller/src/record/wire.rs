@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-/// Why bytes are not what they should be.
+/// An error while decoding a primitive field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     #[error("{what} ends after {remaining} of {needed} bytes")]
@@ -85,14 +85,14 @@ impl Writer<'_> {
         }
     }
 
-    /// Lengths above 4 GiB cannot be met: requests are bounded far below. A saturated length makes
-    /// the record unreadable instead of wrong.
+    /// Writes a length. Request size limits keep lengths far below 4 GiB, and saturating makes an oversized record
+    /// unreadable rather than wrong.
     pub(super) fn length(&mut self, length: usize) {
         self.u32(u32::try_from(length).unwrap_or(u32::MAX));
     }
 }
 
-/// Takes fields off the front of a slice.
+/// Reads fields from the front of a slice.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
@@ -100,7 +100,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// `what` names the thing that is read, for the error.
+    /// Creates a reader. `what` describes the input in error messages.
     pub(super) fn new(bytes: &'a [u8], what: &'static str) -> Self {
         Reader { bytes, what }
     }
@@ -191,7 +191,7 @@ impl<'a> Reader<'a> {
         if self.bool()? { read(self).map(Some) } else { Ok(None) }
     }
 
-    /// An array whose elements take at least `element_size_min` bytes each.
+    /// Reads an array whose elements take at least `element_size_min` bytes each.
     pub(super) fn array<T>(
         &mut self,
         element_size_min: usize,
@@ -205,7 +205,7 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
-    /// A count that the remaining bytes can hold.
+    /// Reads an element count and checks it against the remaining bytes.
     fn length(&mut self, element_size_min: usize) -> Result<usize, WireError> {
         let length = self.u32()? as usize;
         let needed = length.saturating_mul(element_size_min);

@@ -8,13 +8,13 @@ use tokio::time::Instant;
 use crate::image::voters::Voter;
 use crate::status::VoterStatus;
 
-/// Who was silent for longer is no observer any more: Kafka's time for it.
+/// An observer that has not fetched for this long is dropped, as in Kafka.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(300);
 
-/// Observers that are remembered. Clusters have fewer brokers.
+/// The maximum number of tracked observers. Real clusters have fewer brokers.
 const OBSERVERS_MAX: usize = 4096;
 
-/// Who has asked this node for what is committed.
+/// The observers that have fetched from this node.
 #[derive(Debug, Default)]
 pub(crate) struct Observers {
     by_node: BTreeMap<Voter, Observed>,
@@ -75,7 +75,7 @@ mod tests {
         observers.heard(from(4, 1), 7, start);
         observers.heard(from(5, 2), 8, start);
         let later = start + SILENCE_MAX / 2;
-        // It has lost its disk.
+        // Node 4 has lost its disk.
         observers.heard(from(4, 3), 9, later);
         let named = |observers: &Observers, now| {
             let said = |one: VoterStatus| (one.node_id, one.log_end_offset);
@@ -83,7 +83,7 @@ mod tests {
         };
         assert_eq!(named(&observers, later), [(4, Some(10)), (5, Some(9))]);
         assert_eq!(named(&observers, start + SILENCE_MAX), [(4, Some(10))]);
-        // No node of ours says -1.
+        // A real node never sends an index of -1.
         observers.heard(from(4, 3), u64::MAX, later);
         assert_eq!(named(&observers, start + SILENCE_MAX), [(4, None)]);
     }

@@ -1,4 +1,4 @@
-//! CreateAcls and DeleteAcls. What is asked for twice, or is there already, is there once.
+//! CreateAcls and DeleteAcls. Creating a duplicate ACL succeeds and stores it only once.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -16,14 +16,14 @@ use crate::image::features::METADATA_VERSION;
 use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 
-/// 4.4-IV1, from which on nodes know ranges of addresses.
+/// 4.4-IV1, the first `metadata.version` that supports CIDR ranges in ACL hosts.
 const METADATA_VERSION_OF_RANGES: i16 = 32;
 
-/// How often a filter may be compared with an entry in one request, during which nothing else is decided: some
-/// tenths of a second, and enough to name each of 10,000 entries by a filter of its own.
+/// The maximum number of filter-to-ACL comparisons per request, during which the controller is blocked. It takes a few
+/// tenths of a second, and allows a separate filter for each of 10,000 ACLs.
 const COMPARISONS_MAX: usize = RECORDS_PER_USER_OP_MAX * RECORDS_PER_USER_OP_MAX;
 
-/// Answers come in the order of the request.
+/// Creates ACLs and returns the results in request order.
 pub(super) fn create(
     image: &MetadataImage,
     acls: &[AclBinding],
@@ -50,7 +50,7 @@ pub(super) fn create(
     results
 }
 
-/// Kafka's checks, in its order and words.
+/// Validates an ACL with Kafka's checks, in the same order and with the same messages.
 fn check(image: &MetadataImage, acl: &AclBinding) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let resource_type = word(RESOURCE_TYPES, acl.resource_type);
@@ -99,7 +99,7 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
         .map_err(|why| ApiError::new(ErrorCode::InvalidRequest, invalid(why)))
 }
 
-/// For each filter what it has found, also where another one has found the same.
+/// Deletes ACLs and returns the matches of each filter, including those that another filter also matched.
 pub(super) fn delete(
     image: &MetadataImage,
     filters: &[AclBindingFilter],
@@ -123,7 +123,7 @@ pub(super) fn delete(
             continue;
         }
         let found = image.acls.iter().filter(|entry| filter.matches(&entry.binding));
-        // What several filters find is answered as often.
+        // An ACL that matches several filters counts once for each of them.
         let found: Vec<_> = found.take(RECORDS_PER_USER_OP_MAX + 1 - named).collect();
         named += found.len();
         if named > RECORDS_PER_USER_OP_MAX {

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs and AlterConfigs: each resource changes as a whole or not at all.
+//! IncrementalAlterConfigs and AlterConfigs. The changes to each resource are atomic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::record::MetadataRecord;
 
-/// The longest value of a config, as in Kafka.
+/// The maximum length of a config value, as in Kafka.
 const VALUE_LENGTH_MAX: usize = 32767;
 const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
 
-/// A new value for each config that is named; `None` removes it.
+/// The new value of each changed config. `None` removes the config.
 type Changes = BTreeMap<Arc<str>, Option<Arc<str>>>;
 
-/// Answers come in the order of the request; a resource that is named twice is refused twice.
+/// Returns the results in request order. Every occurrence of a duplicate resource is rejected.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterConfigs,
@@ -94,8 +94,8 @@ fn alter(
         ));
     }
     for (name, value) in changes {
-        // A broker's config is logged even when it stays the same: brokers take it as the wish to
-        // read again what the value points to (KAFKA-14136).
+        // A broker config is written even if it is unchanged, because that makes brokers reload the file that it refers
+        // to (KAFKA-14136).
         if resource.kind == ConfigResourceType::Broker || existing.get(&name) != value.as_ref() {
             out.push(MetadataRecord::Config { resource: resource.clone(), name, value });
         }
@@ -138,7 +138,7 @@ fn incremental_changes(
                 for element in elements(value.as_ref()) {
                     *gone.entry(element).or_default() += 1;
                 }
-                // One that is there twice goes as often as it is named.
+                // A duplicate element is removed as many times as the request lists it.
                 list.retain(|element| match gone.get_mut(&**element) {
                     Some(times) if *times > 0 => {
                         *times -= 1;
@@ -154,7 +154,7 @@ fn incremental_changes(
     Ok(changes)
 }
 
-/// No config twice, no value missing.
+/// Rejects duplicate keys and missing values.
 fn check_well_formed(operations: &ConfigOperations) -> Result<(), ApiError> {
     let named: Vec<(&Arc<str>, bool)> = match operations {
         ConfigOperations::Incremental(operations) => {
@@ -177,7 +177,7 @@ fn check_well_formed(operations: &ConfigOperations) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The elements that the list has now.
+/// Returns the current elements of a list config.
 fn list_of(
     resource: &ConfigResource,
     name: &Arc<str>,
@@ -209,7 +209,7 @@ fn replacing_changes(configs: &[(Arc<str>, Option<Arc<str>>)], existing: &Config
     changes
 }
 
-/// Kafka's checks of the resource's name, which hold for every kind of change.
+/// Validates the resource name as Kafka does for every kind of change.
 pub(super) fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> {
     match resource.kind {
         ConfigResourceType::Topic if resource.name.is_empty() => {
@@ -238,7 +238,7 @@ pub(super) fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> 
     }
 }
 
-/// Topics and brokers must exist; groups and metrics subscriptions exist by being configured.
+/// Checks that a topic or broker exists. Groups and metrics subscriptions are created by configuring them.
 fn check_exists(image: &MetadataImage, resource: &ConfigResource) -> Result<(), ApiError> {
     match resource.kind {
         ConfigResourceType::Topic if image.topics.by_name(&resource.name).is_none() => {

@@ -1,5 +1,5 @@
-//! AlterPartition: the leader of a partition says who is in sync (KIP-497). The checks and their codes
-//! are Kafka's; a replica is in sync only in the epoch in which its broker fetched (KIP-903).
+//! AlterPartition: a partition leader changes the ISR (KIP-497). The checks and error codes are Kafka's. A replica is
+//! eligible only with the broker epoch in which it fetched (KIP-903).
 
 use protocol_codec::ErrorCode;
 
@@ -23,8 +23,8 @@ pub(super) fn decide(
     let mut changed = Vec::new();
     for change in changes {
         let IsrChange { topic_id, partition_id, .. } = *change;
-        // Both were made for the same state, and the first one has changed it. One that was refused
-        // stands in nobody's way: a leader that hears of a newer state waits for it.
+        // Both proposals were based on the same state, and the first has changed it. A rejected proposal does not block
+        // a later one for the same partition.
         let result = if changed.contains(&(topic_id, partition_id)) {
             Err(ApiError::bare(ErrorCode::InvalidUpdateVersion))
         } else {
@@ -77,19 +77,19 @@ fn alter(
     if leader == broker_id {
         return Ok(());
     }
-    // The change completed a reassignment that leaves the sender out. Unusually, it is both made and
-    // answered with an error: the sender must look at the metadata before it goes on.
+    // The change completed a reassignment that removes the sender. It is applied but returns an error, so that the
+    // sender refreshes its metadata before it continues.
     Err(ApiError::bare(ErrorCode::NewLeaderElected))
 }
 
-/// Whether the proposal comes from the leader and is based on the current state.
+/// Checks that the proposal comes from the leader and is based on the current partition state.
 fn check(
     partition: &PartitionRegistration,
     broker_id: i32,
     change: &IsrChange,
 ) -> Result<(), ApiError> {
     let refused = |code| Err(ApiError::bare(code));
-    // A leader that knows more than this controller speaks with one that was replaced.
+    // If the leader has newer epochs, this controller has been replaced.
     if change.leader_epoch > partition.leader_epoch
         || change.partition_epoch > partition.partition_epoch
     {
@@ -114,7 +114,7 @@ fn check(
     Ok(())
 }
 
-/// Who is fenced, stops, or has restarted since it fetched cannot be in sync.
+/// Rejects replicas whose broker is fenced, is in controlled shutdown or has restarted since it fetched.
 fn check_eligible(image: &MetadataImage, isr: &[InSyncReplica]) -> Result<(), ApiError> {
     let is_eligible = |replica: &InSyncReplica| {
         image

@@ -1,4 +1,4 @@
-//! The life of a broker in the metadata: registered, fenced, unfenced, gone.
+//! Broker registration, fencing, unfencing and unregistration, and AssignReplicasToDirs.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::Uuid;
@@ -13,7 +13,7 @@ use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionCh
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::image::{MetadataImage, apply};
 
-/// A broker starts fenced, and as one that has just stopped: what others can lead, they lead.
+/// Registers a broker as fenced and returns its new epoch. Its leaderships move to other replicas where possible.
 pub(super) fn register(
     image: &MetadataImage,
     request: &RegisterBroker,
@@ -35,18 +35,18 @@ pub(super) fn register(
     }
     let is_whole = if let Some(earlier) = image.brokers.get(request.broker_id) {
         check_is_same_node(earlier, request)?;
-        // The same process has lost nothing: it repeats a registration whose answer it did not get.
+        // The same process has lost no data. It is retrying a registration whose response was lost.
         let is_repeated = request.incarnation_id == earlier.incarnation_id;
         // A directory that failed after the earlier registration may have dropped writes.
         let has_no_failed_dir = request.log_dirs.iter().all(|dir| earlier.log_dirs.contains(dir));
         is_repeated || has_no_failed_dir && request.previous_broker_epoch == Some(earlier.epoch)
     } else {
-        // One that was unregistered may still be eligible somewhere, and nobody can tell how it has stopped.
+        // An unregistered broker may still be in an ELR, and it is unknown whether its shutdown was clean.
         false
     };
     let event = if is_whole { BrokerEvent::Restarts } else { BrokerEvent::RestartsUnclean };
     leadership::follow(image, context, event(request.broker_id), out);
-    // As in Kafka, the epoch is the place of the registration in the log, so it always rises.
+    // As in Kafka, the epoch is the log position of the registration, so it always increases.
     let epoch = i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX);
     out.push(MetadataRecord::RegisterBroker(BrokerRegistration {
         id: request.broker_id,
@@ -87,9 +87,9 @@ fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result
     Ok(())
 }
 
-/// A node is known by its log directories: no two processes hold the same one. Whoever comes with one
-/// of them is let in at once, whatever its last session says. Another node with the id of one that
-/// lives is refused, until that one is fenced.
+/// Identifies a node by its log directories, which only one process can hold. A registration that shares a directory
+/// with the previous one is accepted even during its session. A different node with the same ID is rejected until the
+/// registered broker is fenced.
 fn check_is_same_node(
     earlier: &BrokerRegistration,
     request: &RegisterBroker,
@@ -134,7 +134,7 @@ pub(super) fn unregister(
     Ok(())
 }
 
-/// Some of the partitions that nobody else has.
+/// Returns the names of up to five partitions whose only replica is on this broker.
 fn orphans(image: &MetadataImage, broker_id: i32) -> Vec<String> {
     const NAMED_MAX: usize = 5;
     leadership::partitions(image)
@@ -171,7 +171,7 @@ pub(super) fn unfence(
     }
     let first = out.len();
     leadership::follow(image, context, BrokerEvent::Returns(broker_id), out);
-    // Only a partition with a leader grows, and this broker may just have become that leader.
+    // Only a partition with a leader can gain replicas, and this broker may have just become that leader.
     let elected = apply(image, image.last_applied, &out[first..])
         .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
     internal_topics::grow(&elected, Some(broker_id), context, out);
@@ -179,10 +179,11 @@ pub(super) fn unfence(
     Ok(())
 }
 
-/// Replicas of topics that are gone by now are passed over: the broker will hear of it. A replica
-/// that its broker cannot find is in [`LOST_DIRECTORY`]. One that lies elsewhere than in a directory that is
-/// gone was begun anew there: nobody may count on what it had (it may not have been said at once, so what the
-/// broker finds there later is no proof).
+/// Records the log directories of a broker's replicas (KIP-858).
+///
+/// Replicas of deleted topics are ignored. A replica that its broker cannot find is assigned to [`LOST_DIRECTORY`]. A
+/// replica whose previous directory is offline was recreated empty, so it leaves the ELR. The assignment may be
+/// reported late, so data that the broker later finds in the new directory proves nothing.
 pub(super) fn assign_replicas_to_dirs(
     image: &MetadataImage,
     (broker_id, broker_epoch): (i32, i64),

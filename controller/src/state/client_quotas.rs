@@ -1,7 +1,6 @@
-//! AlterClientQuotas: each entity changes as a whole or not at all.
+//! AlterClientQuotas. The changes to each entity are atomic.
 //!
-//! Whether the name of an `ip` entity can be resolved is for who submits the command: nothing here
-//! asks a network.
+//! The caller checks that the name of an `ip` entity resolves, because this code does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use crate::image::MetadataImage;
 use crate::image::client_quotas::{CLIENT_ID, IP, QuotaEntity, QuotaKey, USER};
 use crate::image::record::MetadataRecord;
 
-/// Answers come in the order of the request, once for each entity.
+/// Returns one result per entity, in request order.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterClientQuotas,
@@ -28,7 +27,7 @@ pub(super) fn decide(
         if let Some(place) = places.get(entity).copied() {
             let message = format!("Ignoring duplicate entity {}", display(entity));
             if let Some(first) = results.get_mut(place) {
-                // What it has changed stays changed, as in Kafka.
+                // As in Kafka, the changes of the first occurrence still apply.
                 first.result = Err(invalid(message));
             }
             continue;
@@ -58,7 +57,7 @@ fn alter(
     let mut changes: BTreeMap<&Arc<str>, Option<f64>> = BTreeMap::new();
     for (key, value) in ops {
         if changes.insert(key, *value).is_some() {
-            // In Kafka the first error of an entity is followed by this one, which is all that is told.
+            // In Kafka this error replaces the entity's first error, so the client sees only this one.
             return Err(invalid(format!("Ignoring duplicate entity {}", display(entity))));
         }
     }
@@ -78,7 +77,7 @@ fn alter(
     Ok(())
 }
 
-/// Whether quotas can be for this: a user, a client id, both, or an address.
+/// Checks that the entity is a user, a client ID, both, or an IP address.
 fn check_entity(entity: &QuotaEntity) -> Result<(), ApiError> {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity"));
@@ -122,7 +121,7 @@ fn is_of_ip(entity: &QuotaEntity) -> bool {
     entity.iter().any(|(kind, _)| **kind == *IP)
 }
 
-/// An entity as Kafka writes it in its messages.
+/// Formats an entity as in Kafka's error messages.
 fn display(entity: &QuotaEntity) -> String {
     let part = |(kind, name): &(Arc<str>, Option<Arc<str>>)| {
         format!("{kind}={}", name.as_deref().unwrap_or("null"))

@@ -1,4 +1,4 @@
-//! CreatePartitions: a topic gets more partitions, never fewer.
+//! CreatePartitions: increases the partition count of topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::mutation_quota::Purse;
 
-/// Answers come in the order of the request; a topic that is named twice is refused once.
+/// Returns the results in request order. A duplicate topic gets a single error.
 pub(super) fn decide(
     image: &MetadataImage,
     topics: &[NewPartitions],
@@ -64,7 +64,7 @@ pub(super) fn decide(
     results
 }
 
-/// The limit on one request holds before anything is placed or allocated.
+/// Checks the per-request limit before any replicas are placed or memory is allocated.
 fn too_many_partitions(image: &MetadataImage, topics: &[NewPartitions]) -> bool {
     let total: i64 = topics
         .iter()

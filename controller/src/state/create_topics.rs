@@ -1,4 +1,4 @@
-//! CreateTopics: names, assignments or placement, configs; each topic succeeds or fails alone.
+//! CreateTopics: validates names and configs and assigns replicas. Each topic succeeds or fails independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::mutation_quota::Purse;
 
-/// Answers come in the order of the request, duplicates and the metadata topic after them.
+/// Returns the results in request order, followed by the errors for duplicates and for the metadata topic.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &CreateTopics,
@@ -77,7 +77,7 @@ pub(super) fn decide(
     results
 }
 
-/// The limit on one request holds before anything is placed or allocated.
+/// Checks the per-request limit before any replicas are placed or memory is allocated.
 fn too_many_partitions(
     request: &CreateTopics,
     times: &BTreeMap<&Arc<str>, usize>,
@@ -259,7 +259,7 @@ fn assigned_partitions(
     Ok(partitions.into_values().collect())
 }
 
-/// A new partition on brokers that the request names.
+/// Creates a partition from a manual replica assignment.
 pub(super) fn assigned_partition(
     image: &MetadataImage,
     partition_id: i32,
@@ -275,7 +275,7 @@ pub(super) fn assigned_partition(
     })
 }
 
-/// Whether replicas can lie on these brokers; `replication_factor` is how many there must be.
+/// Validates a manual replica assignment. If `replication_factor` is given, the number of replicas must match it.
 pub(super) fn check_assignment(
     image: &MetadataImage,
     brokers: &[i32],
@@ -313,7 +313,7 @@ pub(super) fn check_assignment(
     }
 }
 
-/// A partition whose active replicas are in sync and whose first of them leads; `None` when no
+/// Creates a partition with the active replicas as its ISR and the first of them as its leader. Returns `None` if no
 /// replica is active.
 pub(super) fn new_partition(
     image: &MetadataImage,
@@ -331,8 +331,8 @@ pub(super) fn new_partition(
     })
 }
 
-/// Where a broker puts a new replica if that is known beforehand: with one directory it is. The
-/// zero id means that the broker chooses and says so later.
+/// Returns the directory for a new replica if the broker has only one. Otherwise the directory is unassigned until the
+/// broker chooses one and reports it.
 fn default_dir(image: &MetadataImage, broker_id: i32) -> Uuid {
     match image.brokers.get(broker_id).map(|broker| &*broker.log_dirs) {
         Some([only]) => *only,

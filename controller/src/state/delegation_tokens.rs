@@ -1,5 +1,4 @@
-//! Delegation tokens: who may make them last longer, and when they end. Nobody may prolong one beyond the time
-//! that it was made with.
+//! Creates, renews, expires and removes delegation tokens. A token never outlives its maximum lifetime.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,7 +90,7 @@ pub(super) fn remove_of_users(
     }
 }
 
-/// Says when the token expires now.
+/// Renews, expires or removes a token, and returns its new expiry timestamp.
 pub(super) fn change(
     image: &MetadataImage,
     request: &ChangeDelegationToken,
@@ -106,7 +105,7 @@ pub(super) fn change(
     let is_allowed = token.is_managed_by(&request.requester);
     let mismatch = (!is_allowed).then_some(ErrorCode::DelegationTokenOwnerMismatch);
     let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
-    // Which of two reasons is named is Kafka's choice.
+    // If both errors apply, the precedence matches Kafka's.
     let (refusal, period_ms) = match request.change {
         TokenChange::Renew { period_ms } => (expired.or(mismatch), Some(period_ms)),
         TokenChange::Expire { period_ms } => (mismatch.or(expired), Some(period_ms)),
@@ -127,7 +126,7 @@ pub(super) fn change(
     Ok(expiration_timestamp_ms)
 }
 
-/// Removes those whose time is over; says how many there were.
+/// Removes the expired tokens and returns their number.
 pub(super) fn remove_expired(
     image: &MetadataImage,
     context: &Context<'_>,

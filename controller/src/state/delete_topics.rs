@@ -1,4 +1,4 @@
-//! DeleteTopics: by name or by id, each topic once.
+//! DeleteTopics: deletes topics by name or by ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::mutation_quota::Purse;
 
-/// The message Kafka's own error carries when a lookup, not the deletion, finds no such topic.
+/// Kafka's default message for `UNKNOWN_TOPIC_OR_PARTITION`, sent when the name lookup fails.
 const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";
+/// Kafka's default message for `UNKNOWN_TOPIC_ID`.
 pub const UNKNOWN_ID: &str = "This server does not host this topic ID.";
 
-/// Answers come in the order of the request; a name or id given twice is answered once.
+/// Returns the results in request order. A duplicate name or ID gets a single result.
 pub(super) fn decide(
     image: &MetadataImage,
     topics: &[TopicRef],
@@ -40,7 +41,7 @@ pub(super) fn decide(
     }
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
-        // Both copies of a duplicate are refused, with one answer.
+        // Both copies of a duplicate are rejected with a single result.
         let Some(times) = times_given.remove(&key(topic)) else { continue };
         let (name, topic_id, result) = match resolve(image, topic, times > 1) {
             Ok((name, id)) if topic.name.is_some() && ids_given.contains(&id) => {
@@ -48,7 +49,7 @@ pub(super) fn decide(
                     invalid("The provided topic name maps to an ID that was already supplied.");
                 (Some(name), id, Err(error))
             }
-            // Its name is in the request as well and carries the one answer for both.
+            // The request also lists this topic by name, and that entry carries the result for both.
             Ok((name, _)) if topic.name.is_none() && names_given.contains(&*name) => continue,
             Ok((name, id)) => {
                 let partitions =

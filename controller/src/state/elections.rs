@@ -1,4 +1,4 @@
-//! ElectLeaders, and the look that the controller itself takes at all partitions from time to time.
+//! ElectLeaders and the controller's periodic partition maintenance.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 
-/// Elects leaders of these partitions, or of all that need it.
+/// Elects leaders for the given partitions, or for all that need an election.
 pub(super) fn elect(
     image: &MetadataImage,
     election: ElectionType,
@@ -23,7 +23,7 @@ pub(super) fn elect(
     let Some(partitions) = partitions else {
         return elect_all(image, election, context, out);
     };
-    // A partition that is named again has the same answer, and no second election.
+    // A duplicate partition gets the same result without a second election.
     let mut answered: BTreeMap<&PartitionRef, Result<(), ApiError>> = BTreeMap::new();
     for partition in partitions {
         answered
@@ -39,8 +39,8 @@ pub(super) fn elect(
         .collect()
 }
 
-/// Gives a leader that lives to every partition that can have one, and the lead back to preferred
-/// replicas where `prefer` says so. Says how many partitions changed.
+/// Elects a leader for every partition without an active one, and runs preferred leader elections if `prefer` is set.
+/// Returns the number of changed partitions.
 pub(super) fn tend(
     image: &MetadataImage,
     prefer: bool,
@@ -52,7 +52,7 @@ pub(super) fn tend(
     for (topic, partition_id, partition) in leadership::partitions(image) {
         let is_fine = image.brokers.is_active(partition.leader)
             && (!prefer || partition.replicas.first() == Some(&partition.leader))
-            // Their number may be enough by now, since the configuration of a node has changed.
+            // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
             && !partition.has_elr();
         if !is_fine {
             let change = change(image, topic, partition_id, election, None, context);
@@ -60,14 +60,14 @@ pub(super) fn tend(
         }
     }
     if out.len() == before {
-        // Both may concern the same partition: one after the other.
+        // Both steps may change the same partition, so they run in separate rounds.
         internal_topics::grow(image, None, context, out);
     }
     out.len() - before
 }
 
-/// What new configs change for partitions that have eligible replicas. With a lower
-/// `min.insync.replicas` records are committed without them from now on: they are eligible no more.
+/// Updates the partitions that have an ELR after a change of `min.insync.replicas`. With a lower value, records are
+/// committed without the ELR members, which then stop being eligible.
 pub(super) fn follow_configs(
     image: &MetadataImage,
     context: &Context<'_>,

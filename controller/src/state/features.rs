@@ -1,5 +1,4 @@
-//! Feature levels: what this release supports, what a new cluster finalizes, and how an operator
-//! changes that.
+//! Feature levels: the supported ranges, the levels of a new cluster, and UpdateFeatures.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::image::features::{
 use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
 
-/// A feature with the levels that this release works with.
+/// A feature and the range of levels that this release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
     pub name: &'static str,
@@ -23,45 +22,45 @@ pub struct SupportedFeature {
     pub max: i16,
 }
 
-/// 4.4-IV2, the newest of Kafka 4.4.0 that is ready for production.
+/// 4.4-IV2, the latest production-ready `metadata.version` of Kafka 4.4.0.
 pub const METADATA_VERSION_LATEST: i16 = 33;
 
-/// 3.3-IV3, the oldest that Kafka 4.x knows.
+/// 3.3-IV3, the oldest `metadata.version` that Kafka 4.x supports.
 pub const METADATA_VERSION_MIN: i16 = 7;
 
-/// The levels of `metadata.version` that brought something new into Kafka's metadata: nobody goes back
-/// behind one of them. From `MetadataVersion` of 4.4.0.
+/// The `metadata.version` levels that changed Kafka's metadata format, from `MetadataVersion` in Kafka 4.4.0. A
+/// downgrade cannot cross any of them.
 const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// Every feature that works. What is not built yet is not here and so is never finalized.
+/// All supported features. Other features can never be finalized.
 pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: METADATA_VERSION,
         min: METADATA_VERSION_MIN,
         max: METADATA_VERSION_LATEST,
     },
-    // 1: groups whose partitions the broker assigns (KIP-848).
+    // 1: consumer groups with server-side assignment (KIP-848).
     SupportedFeature { name: GROUP_VERSION, min: 0, max: 1 },
     // 1: share groups (KIP-932). 2: their dead-letter topics (KIP-1191).
     SupportedFeature { name: SHARE_VERSION, min: 0, max: 2 },
-    // 1: groups of Kafka Streams whose tasks the broker assigns (KIP-1071).
+    // 1: streams groups with server-side task assignment (KIP-1071).
     SupportedFeature { name: STREAMS_VERSION, min: 0, max: 1 },
-    // 2: an epoch for each transaction, to which leaders add their partitions (KIP-890).
+    // 2: an epoch bump per transaction, and leaders add partitions to the transaction (KIP-890).
     SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
 
-/// The highest level of a feature that this release works with; 0 for one that it does not know.
+/// Returns the highest supported level of a feature, or 0 for an unknown feature.
 pub fn supported_level(name: &str) -> i16 {
     SUPPORTED.iter().find(|feature| feature.name == name).map_or(0, |feature| feature.max)
 }
 
-/// Whether the cluster has its id and the features that it began with.
+/// Returns whether the cluster has its ID and initial feature levels.
 pub(crate) fn is_bootstrapped(image: &MetadataImage) -> bool {
     image.cluster_id.is_some() && image.features.iter().next().is_some()
 }
 
-/// The first records of a cluster, and the users in the settings of its nodes of whom it has never heard. A cluster
-/// that has all that gets none: a password that was changed stays so, and who was removed stays away.
+/// Writes the initial records of a cluster, and the configured SCRAM credentials that it has never had. A changed
+/// password is not reset, and a deleted user is not recreated.
 pub(super) fn bootstrap(
     image: &MetadataImage,
     cluster_id: &Arc<str>,
@@ -83,7 +82,7 @@ pub(super) fn bootstrap(
     out.extend(new.map(MetadataRecord::UserScramCredential));
 }
 
-/// Finalizes all the levels that are asked for, or none.
+/// Finalizes all requested levels, or none if any is invalid.
 pub(super) fn update(
     image: &MetadataImage,
     request: &UpdateFeatures,
@@ -142,8 +141,7 @@ fn check(
     if **name == *METADATA_VERSION { check_metadata_version(current, update) } else { Ok(()) }
 }
 
-/// Who in the cluster cannot work with this level: the controller, or a broker that is registered,
-/// whether it runs or not.
+/// Returns a message if the controller or any registered broker, even a fenced one, does not support this level.
 fn reason_not_supported(
     image: &MetadataImage,
     name: &str,

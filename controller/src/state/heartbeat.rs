@@ -11,7 +11,7 @@ use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord};
 
-/// What a broker says of itself.
+/// The fields of a broker heartbeat that the decision needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heartbeat<'a> {
     pub(super) broker_id: i32,
@@ -31,7 +31,7 @@ pub(super) fn decide(
 ) -> Result<HeartbeatState, ApiError> {
     let Heartbeat { broker_id, broker_epoch, .. } = *heartbeat;
     let broker = checked_broker(image, broker_id, broker_epoch)?;
-    // The epoch of a broker is the place of its registration in the log.
+    // A broker epoch is the log position of its registration.
     let caught_up = i64::try_from(heartbeat.applied).unwrap_or(i64::MAX) >= broker_epoch;
     let state = HeartbeatState { caught_up, fenced: broker.fenced, may_shut_down: false };
     match heartbeat.wish {
@@ -40,7 +40,7 @@ pub(super) fn decide(
         }
         // A shutdown is final within a broker epoch, so this heartbeat was delayed.
         BrokerWish::Serve if broker.in_controlled_shutdown => Ok(state),
-        // It is unfenced at its next heartbeat, without them.
+        // A fenced broker is unfenced on its next heartbeat, after the failed directories are removed.
         BrokerWish::Serve if lose_directories(image, broker, heartbeat, context, out) => Ok(state),
         BrokerWish::Serve if broker.fenced && caught_up => {
             brokers::unfence(image, broker_id, broker_epoch, context, out)?;
@@ -62,8 +62,7 @@ pub(super) fn decide(
 /// Moves the broker's leaders. A `ShutDown` heartbeat from a broker without leaders fences it at once, so that the
 /// other brokers do not wait for its session to expire.
 ///
-/// Where nobody else is there to take over, nothing is moved and nothing written: the partitions wait
-/// for the broker as they are.
+/// If there is no other unfenced broker, nothing is written and the partitions stay as they are until it returns.
 fn shut_down(
     image: &MetadataImage,
     broker: &BrokerRegistration,
@@ -91,8 +90,8 @@ fn shut_down(
     HeartbeatState { fenced: fences, may_shut_down: fences, ..state }
 }
 
-/// Leaders leave directories that have failed, and nobody there is in sync any more. Says whether
-/// there were any.
+/// Moves leaderships out of newly failed directories and removes their replicas from the ISR. Returns whether there
+/// were any such directories.
 fn lose_directories(
     image: &MetadataImage,
     broker: &BrokerRegistration,

@@ -1,5 +1,5 @@
-//! Internal topics that were created while the cluster was small grow as brokers join, up to the
-//! replication that the configuration wants. New replicas come by a reassignment like any other.
+//! Adds replicas to internal topics as brokers join, up to the configured replication factor. This applies to topics
+//! created while the cluster was small, and uses ordinary reassignments.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 
-/// Adds what is missing. `joining` is a broker that is about to be unfenced.
+/// Starts reassignments that add the missing replicas. `joining` is a broker that is about to be unfenced.
 pub(super) fn grow(
     image: &MetadataImage,
     joining: Option<i32>,
@@ -27,7 +27,7 @@ pub(super) fn grow(
         let replicas = factor.min(brokers.len());
         let mut shares = Shares::of(topic);
         for (partition_id, partition) in topic.numbered_partitions() {
-            // One that has no leader gets one first, and one that is on its way elsewhere arrives.
+            // Skip partitions that have no leader or are being reassigned to other brokers.
             let is_settled =
                 partition.leader != NO_LEADER && partition.removing_replicas.is_empty();
             if is_settled && partition.replicas.len() < replicas {
@@ -46,7 +46,7 @@ pub(super) fn grow(
     }
 }
 
-/// What each broker has of a topic: replicas, and partitions that prefer it as leader.
+/// The number of replicas and preferred leaderships that each broker has in one topic.
 struct Shares {
     replicas: BTreeMap<i32, usize>,
     preferred: BTreeMap<i32, usize>,
@@ -66,8 +66,8 @@ impl Shares {
         shares
     }
 
-    /// The replicas of a partition and as many new ones as it takes: on racks that it is not on yet,
-    /// and on the brokers that have the least. The one that is preferred least often comes first.
+    /// Returns the partition's replicas extended to `replicas`. It prefers unused racks, then the least loaded brokers.
+    /// The replica with the fewest preferred leaderships comes first.
     fn extend(
         &mut self,
         image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! Who leads: what changes in all partitions when a broker comes, goes, or comes back unclean.
+//! Updates leaders and ISRs when a broker is fenced, unfenced or restarted, or a log directory fails.
 
 use std::sync::Arc;
 
@@ -12,27 +12,26 @@ use crate::image::topics::{
     LOST_DIRECTORY, NO_LEADER, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
 
-/// What happens to a broker, as its partitions feel it.
+/// A change in a broker's state that affects its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BrokerEvent {
-    /// It leads nothing any more and is in sync nowhere.
+    /// The broker is fenced or shutting down. It loses all leaderships and leaves all ISRs.
     Leaves(i32),
-    /// One of its log directories is gone: of what lies there it leads nothing, and is in sync nowhere.
+    /// A log directory has failed. Its replicas lose their leaderships and leave the ISR.
     LosesDirectory(i32, Uuid),
-    /// Nothing can be written in one of its log directories, but what there is can be read: it gives up what
-    /// others can go on with.
+    /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead.
     FillsDirectory(i32, Uuid),
-    /// One of its log directories does not respond. It gives up each partition that another replica can lead.
+    /// A log directory does not respond. Its replicas leave the partitions that another replica can lead.
     HangsDirectory(i32, Uuid),
-    /// It has stopped, whether anybody saw it or not, and is about to return with all it had.
+    /// The broker registers again with all its data, whether or not its shutdown was noticed.
     Restarts(i32),
-    /// It is about to return and may have lost something: no partition counts on it (KIP-966).
+    /// The broker registers again and may have lost data, so it leaves all ISRs and ELRs (KIP-966).
     RestartsUnclean(i32),
-    /// It may lead again.
+    /// The broker is unfenced and may lead again.
     Returns(i32),
 }
 
-/// The changes of all partitions that the event concerns.
+/// Appends the changes for all partitions that the event affects.
 pub(super) fn follow(
     image: &MetadataImage,
     context: &Context<'_>,
@@ -46,8 +45,7 @@ pub(super) fn follow(
         if let BrokerEvent::Restarts(id) | BrokerEvent::RestartsUnclean(id) = event
             && partition.replicas == [id]
         {
-            // Nobody else could take it over: it waits for its broker, in a new epoch if records may
-            // be lost.
+            // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
             if event == BrokerEvent::RestartsUnclean(id) && partition.leader == id {
                 out.push(same_leader(topic, partition_id, id));
             }
@@ -78,13 +76,13 @@ pub(super) fn follow(
     }
 }
 
-/// Whether a broker leads anything.
+/// Returns whether a broker leads any partition.
 pub(super) fn leads(image: &MetadataImage, broker_id: i32) -> bool {
     partitions(image).any(|(_, _, partition)| partition.leader == broker_id)
 }
 
-/// Whether the broker of a replica is there, with the directory that holds the replica. `returning`
-/// counts as active already.
+/// Returns whether a replica's broker is active and has the replica's log directory. The `returning` broker counts as
+/// active.
 pub(super) fn may_lead(
     image: &MetadataImage,
     partition: &PartitionRegistration,
@@ -125,7 +123,7 @@ impl BrokerEvent {
         }
     }
 
-    /// Whether this broker may lead and be in sync after the event.
+    /// Returns whether the broker may lead and be in the ISR after the event.
     fn allows(self, broker_id: i32) -> bool {
         match self {
             BrokerEvent::Leaves(id)
@@ -146,7 +144,7 @@ impl BrokerEvent {
     }
 }
 
-/// All partitions with their topics and numbers.
+/// Returns all partitions with their topics and indexes.
 pub(super) fn partitions(
     image: &MetadataImage,
 ) -> impl Iterator<Item = (&Arc<TopicImage>, i32, &Arc<PartitionRegistration>)> {
@@ -155,7 +153,7 @@ pub(super) fn partitions(
     })
 }
 
-/// The same leader in a new epoch.
+/// Returns a record that increments the leader epoch without changing the leader.
 fn same_leader(topic: &TopicImage, partition_id: i32, leader: i32) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChange {
         topic_id: topic.id,

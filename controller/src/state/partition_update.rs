@@ -1,5 +1,5 @@
-//! What follows for a partition when something about it changes: the one place where leaders, in-sync
-//! replicas (ISR) and eligible leader replicas (ELR, KIP-966) are worked out.
+//! Computes the new state of a partition. This is the only code that determines leaders, in-sync replicas (ISR) and
+//! eligible leader replicas (ELR, KIP-966).
 //!
 //! A replica that leaves the ISR joins the ELR until the remaining ISR can protect the committed records: it has
 //! at least `min.insync.replicas` members, and either two members or one that has fsynced its log. An ISR or ELR
@@ -18,12 +18,12 @@ use crate::image::topics::{
     in_sync_min,
 };
 
-/// When the leader changes.
+/// The condition under which a new leader is elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Election {
-    /// When it cannot go on.
+    /// Only if the current leader cannot continue.
     IfNeeded,
-    /// When the preferred replica, the first one, can lead too.
+    /// Also if the preferred replica, which is the first one, can lead.
     Preferred,
 }
 
@@ -38,18 +38,19 @@ pub(super) enum Recovery {
     Empty(i32),
 }
 
-/// A partition as it shall become. Starts as it is; [`PartitionUpdate::change`] says what differs.
+/// A builder for a partition's new state, like Kafka's `PartitionChangeBuilder`. It starts from the current state, and
+/// [`PartitionUpdate::build`] returns the difference.
 pub(super) struct PartitionUpdate<'a> {
     current: &'a PartitionRegistration,
     config: ElectionConfig,
     may_lead: &'a dyn Fn(i32) -> bool,
     pub(super) election: Election,
-    /// All replicas, those that come and those that go among them.
+    /// All replicas, including those being added and removed.
     pub(super) replicas: Vec<i32>,
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
     pub(super) isr: Vec<i32>,
-    /// A replica that may have lost what it had: it is not eligible any more.
+    /// A replica that may have lost data and is no longer eligible.
     pub(super) lost: Option<i32>,
     /// The only ISR member has fsynced every committed record.
     pub(super) flushed: bool,
@@ -62,7 +63,7 @@ pub(super) struct PartitionUpdate<'a> {
 }
 
 impl<'a> PartitionUpdate<'a> {
-    /// `may_lead` says whether the broker of a replica is there to lead.
+    /// Starts an update. `may_lead` returns whether the broker of a replica is available to lead.
     pub(super) fn new(
         current: &'a PartitionRegistration,
         config: ElectionConfig,
@@ -87,15 +88,14 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// What changes; `None` when nothing does.
+    /// Returns the resulting change, or `None` if nothing changes.
     pub(super) fn change(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChange> {
         self.complete_reassignment();
         self.work_out_elr();
         self.elect();
         debug_assert_eq!(self.broken_invariant(), None, "after a change of {:?}", self.current);
         let current = self.current;
-        // A leader whose followers have changed for good starts an epoch, as in Kafka: a replica that
-        // was removed shall not go on fetching.
+        // As in Kafka, removing replicas increments the leader epoch, so that the removed replicas stop fetching.
         let lost_replicas = current.replicas.iter().any(|id| !self.replicas.contains(id));
         let names_leader = self.leader != current.leader || lost_replicas;
         let directories = changed(self.directories(), &current.directories);
@@ -137,9 +137,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// A reassignment is done when every new replica is in sync. One that leaves fewer replicas than
-    /// there were also waits for those that stay: the in-sync replicas shall not become fewer by it
-    /// than they need to.
+    /// Completes a reassignment once every added replica is in the ISR. If it reduces the replication factor, it also
+    /// waits for all remaining replicas, so that the ISR does not shrink more than necessary.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;

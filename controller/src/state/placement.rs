@@ -1,10 +1,9 @@
-//! Where the replicas of new partitions go: Kafka's striped, rack-aware placement.
+//! Assigns the replicas of new partitions with Kafka's striped, rack-aware placement.
 //!
-//! The first replica moves from rack to rack with each partition and is always on an unfenced
-//! broker; the next replicas go to the racks after it, one each, before any rack gets a second.
-//! Within a rack, unfenced brokers come before fenced ones, each list read from an offset that moves
-//! with every partition. When as many partitions are placed as there are unfenced brokers,
-//! everything is shuffled, so that the same brokers do not always sit next to each other.
+//! The first replica rotates through the racks with each partition and is always on an unfenced broker. The other
+//! replicas go to the following racks, one each before any rack gets a second. Within a rack, unfenced brokers come
+//! before fenced ones, and each list is read from an offset that advances with every partition. After as many
+//! partitions as there are unfenced brokers, all lists are shuffled, so that the same brokers are not always paired.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use super::random::SeededRandom;
 use crate::image::brokers::BrokersImage;
 
-/// Why replicas cannot be placed, in Kafka's words.
+/// The reason that replicas cannot be assigned, with Kafka's messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum PlacementError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
@@ -26,7 +25,7 @@ pub(super) enum PlacementError {
     TooFewBrokers { replication_factor: i16, brokers: usize },
 }
 
-/// The replicas of `partitions` new partitions, the preferred leader first.
+/// Returns the replicas of `partitions` new partitions, each with the preferred leader first.
 pub(super) fn place(
     brokers: &BrokersImage,
     partitions: usize,
@@ -47,7 +46,7 @@ pub(super) fn place(
     Ok((0..partitions).map(|_| racks.place(replicas, random)).collect())
 }
 
-/// Brokers that are given out one after the other, from an offset that moves with each epoch.
+/// A list of brokers that are returned in turn, from an offset that advances with each epoch.
 #[derive(Debug, Default)]
 struct BrokerList {
     brokers: Vec<i32>,
@@ -85,7 +84,7 @@ impl Rack {
     }
 }
 
-/// All racks; brokers without one share a rack of their own.
+/// All racks. Brokers without a rack form one rack together.
 #[derive(Debug)]
 struct Racks {
     racks: Vec<Rack>,
@@ -117,10 +116,10 @@ impl Racks {
         Racks { racks, unfenced, epoch: 0, offset }
     }
 
-    /// The caller has checked that there are enough brokers and one of them is unfenced, which is
-    /// why both searches end.
+    /// Returns the replicas of one partition. Both loops terminate because the caller has checked that there are enough
+    /// brokers and that one is unfenced.
     fn place(&mut self, replicas: usize, random: &mut SeededRandom) -> Vec<i32> {
-        // With a single unfenced broker the epoch goes on: starting over would give it out twice.
+        // With a single unfenced broker the epoch is not reset, because that would return the broker twice.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle(random);
             self.epoch = 0;
@@ -138,7 +137,7 @@ impl Racks {
         }
         let mut rack_index = self.offset;
         while placed.len() < replicas {
-            // The leader's rack sits out the first round.
+            // Skip the leader's rack in the first round.
             if first_rack == Some(rack_index) {
                 first_rack = None;
             } else if let Some(broker) = self.racks[rack_index].next(self.epoch) {

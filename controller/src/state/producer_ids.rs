@@ -1,4 +1,4 @@
-//! Blocks of producer ids.
+//! AllocateProducerIds: allocates blocks of producer IDs to brokers.
 
 use protocol_codec::ErrorCode;
 
@@ -8,7 +8,7 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 
-/// How many ids a broker gets at a time, as in Kafka.
+/// The number of IDs in a block, as in Kafka.
 pub(super) const PRODUCER_IDS_PER_BLOCK: i32 = 1000;
 
 pub(super) fn allocate(

@@ -1,8 +1,8 @@
-//! Numbers and ids from a seed, so that a decision is the same whenever it is made again.
+//! Seeded random numbers and IDs, which keep the controller's decisions deterministic.
 
 use protocol_codec::Uuid;
 
-/// The first 100 ids belong to Kafka (metadata topic, special directories): never given to a topic.
+/// Kafka reserves the first 100 IDs for the metadata topic and special directories.
 const RESERVED_IDS: u128 = 100;
 
 /// A generator in two 64-bit lanes (SplitMix64), seeded by 128 bits.
@@ -21,8 +21,7 @@ impl SeededRandom {
         SeededRandom { lanes }
     }
 
-    /// A number in `0..bound`; 0 when the bound is 0. The bias of the remainder does not matter for
-    /// the small bounds of placement.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0. The modulo bias is negligible for small bounds.
     pub(super) fn below(&mut self, bound: usize) -> usize {
         let bound = bound.max(1) as u64;
         usize::try_from(split_mix(&mut self.lanes[0]) % bound).unwrap_or(0)
@@ -34,8 +33,8 @@ impl SeededRandom {
         }
     }
 
-    /// A random id of version 4 whose text form does not start with a dash, which command lines
-    /// would take for an option.
+    /// Returns a random version 4 UUID. Its text never starts with a dash, which command-line tools would parse as an
+    /// option.
     pub(super) fn topic_id(&mut self) -> Uuid {
         loop {
             let (high, low) = (split_mix(&mut self.lanes[0]), split_mix(&mut self.lanes[1]));

@@ -1,8 +1,8 @@
-//! AlterPartitionReassignments: a partition gets other replicas (KIP-455).
+//! AlterPartitionReassignments: starts and cancels partition reassignments (KIP-455).
 //!
-//! The new replicas join the old ones first, and the old ones leave once all new ones are in sync:
-//! [`super::partition_update`] sees to that with whatever change makes it so. Until then the move can
-//! be taken back.
+//! The new replicas are added first, and the old ones are removed once all new ones are in sync.
+//! [`super::partition_update`] completes the reassignment as part of the change that satisfies this. Until then it can
+//! be cancelled.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 
-/// Each partition succeeds or fails alone.
+/// Returns the results in request order. Each partition succeeds or fails independently.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterPartitionReassignments,
@@ -66,7 +66,7 @@ fn find<'a>(
     Ok((topic, partition))
 }
 
-/// Counts what the partition has when the move that is under way is done.
+/// Compares `replicas` with the replication factor that the partition has after any ongoing reassignment.
 fn check_replication_factor(
     partition: &PartitionRegistration,
     replicas: usize,
@@ -82,7 +82,7 @@ fn check_replication_factor(
     ))
 }
 
-/// What it takes for a partition to have these replicas in the end.
+/// Returns the change that starts a reassignment to `target`, or `None` if nothing changes.
 pub(super) fn reassign(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -91,7 +91,7 @@ pub(super) fn reassign(
     target: &[i32],
     context: &Context<'_>,
 ) -> Option<MetadataRecord> {
-    // What an earlier move was adding counts as a replica only once it has been in sync.
+    // A replica that an earlier reassignment was adding counts only once it has been in sync.
     let is_there = |id: &i32| {
         let joins = partition.adding_replicas.contains(id) && !partition.is_holder(*id);
         partition.replicas.contains(id) && !joins
@@ -106,7 +106,7 @@ pub(super) fn reassign(
     update.change(topic.id, partition_id).map(MetadataRecord::PartitionChange)
 }
 
-/// Takes out what the move was adding and keeps what it was removing.
+/// Cancels a reassignment: drops the replicas being added and keeps those being removed.
 fn cancel(
     image: &MetadataImage,
     topic: &TopicImage,

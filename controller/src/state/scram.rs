@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials: which changes of credentials are made. Each user's is judged by itself, and
-//! one request changes each user once, as in Kafka.
+//! AlterUserScramCredentials. As in Kafka, each user succeeds or fails independently, and a request can change each
+//! user only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
 
-/// Kafka's tools send some 20 bytes. Whoever logs in gets it, before he has shown who he is.
+/// The maximum salt size. Kafka's tools send about 20 bytes. The salt is sent to clients before they authenticate.
 const SALT_BYTES_MAX: usize = 1024;
 
-/// What becomes of each user.
+/// The record or error for each user.
 type Judged = BTreeMap<Arc<str>, Result<MetadataRecord, ApiError>>;
 
 pub(super) fn decide(
@@ -61,7 +61,7 @@ pub(super) fn decide(
     judged.into_iter().map(&mut answer).collect()
 }
 
-/// Notes what becomes of a user, unless it was refused before.
+/// Records the change for a user. A second change is a duplicate error, unless the first already failed.
 fn judge(
     judged: &mut Judged,
     user: &Arc<str>,

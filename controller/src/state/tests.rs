@@ -1,11 +1,10 @@
-//! The scenarios of `scenarios/*.txt`: prose, commands, and everything they answer and change.
+//! Runs the scenarios in `scenarios/*.txt`, which contain commands and their expected output.
 //!
-//! A line that starts with `> ` is a command; what follows up to an empty line is its answer. Other
-//! lines are prose. With `UPDATE_SCENARIOS=1` in the environment the answers are written anew, to be
-//! read and committed.
+//! A line that starts with `> ` is a command, and the lines up to the next empty one are its output. Other lines are
+//! commentary. Set `UPDATE_SCENARIOS=1` to rewrite the output, then review and commit it.
 //!
-//! Every scenario also proves that the records survive their encoding, and that replaying all of
-//! them gives the image that was decided on.
+//! Every scenario also checks that its records round-trip through the encoding, and that replaying them gives the same
+//! image.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -55,7 +54,7 @@ fn first_difference(expected: &str, actual: &str) -> String {
     }
 }
 
-/// The script with the answers that its commands really give.
+/// Returns the script with the actual output of its commands.
 fn run(script: &str) -> String {
     let mut cluster = Cluster::default();
     let mut out = String::new();
@@ -74,10 +73,10 @@ fn run(script: &str) -> String {
     out
 }
 
-/// The image that the commands so far have made, and the records that made it.
+/// The image after the commands so far, and the records that produced it.
 #[derive(Default)]
 struct Cluster {
-    /// What the node that decides knows beside the metadata.
+    /// The static configuration of the active controller.
     rules: AnyConfig,
     image: MetadataImage,
     log: Vec<Vec<MetadataRecord>>,
@@ -90,7 +89,7 @@ impl Cluster {
         if let Some(what) = line.strip_prefix("show") {
             return print::show(&self.image, what.trim());
         }
-        // Another node decides from now on, with another file.
+        // Simulates a failover to a controller with a different properties file.
         if let Some(min) = line.strip_prefix("file min.insync.replicas=") {
             self.rules.min_insync_replicas = min.parse().unwrap();
             return String::new();

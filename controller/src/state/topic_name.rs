@@ -1,12 +1,12 @@
-//! Which topic names are legal, in Kafka's words.
+//! Validates topic names, with Kafka's error messages.
 
-/// The longest legal topic name: with a partition number it still is a legal directory name.
+/// The maximum length of a topic name. With a partition index appended, it is still a valid directory name.
 pub const TOPIC_NAME_LENGTH_MAX: usize = 249;
 
-/// Kafka's own metadata topic, which exists in no image and cannot be created.
+/// Kafka's metadata topic. It is not part of the image and cannot be created.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Why a name is illegal, as Kafka says it; `None` for a legal one.
+/// Returns Kafka's error message for an invalid name, or `None` if the name is valid.
 pub fn invalid_reason(name: &str) -> Option<String> {
     let reason = if name.is_empty() {
         "the empty string is not allowed".to_owned()

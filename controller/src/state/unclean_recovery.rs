@@ -113,7 +113,7 @@ impl Replica {
         report: Option<LogState>,
     ) -> Self {
         // The report must agree with the directory assignment. A log that is absent from an existing directory is
-        // damaged, and a log in another directory is usable once the broker has registered that directory.
+        // corrupt, and a log in another directory is usable once the broker has registered that directory.
         let log = report.map(|log| match (log, leadership::has_directory(image, partition, id)) {
             (LogState::Present(_), true) | (LogState::Absent, false) => log,
             _ => LogState::Offline,
@@ -144,7 +144,7 @@ impl Replica {
     }
 }
 
-/// The election that needs no permission, because waiting longer cannot bring back any committed record.
+/// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
 fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
     if replicas.iter().any(|replica| replica.is_holder && !replica.is_known()) {
         return None;
@@ -156,7 +156,7 @@ fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
     if !replicas.iter().all(Replica::is_known) {
         return None;
     }
-    // A missing directory may only be unmounted, so an operator decides before all records are given up.
+    // A missing directory may only be unmounted, so an operator must decide before all records are discarded.
     let has_survivor = replicas.iter().any(|one| !one.is_new && one.position().is_some());
     match best {
         Some(best) if has_survivor || is_internal => {
@@ -167,7 +167,7 @@ fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
     }
 }
 
-/// The best choice among the running brokers.
+/// Chooses the most complete log among the active brokers, or else an empty one.
 fn unclean(replicas: &[Replica]) -> Option<Recovery> {
     let active = replicas.iter().filter(|replica| replica.is_active);
     let best = most_complete(active.clone()).map(|best| Recovery::Incomplete(best.id));
@@ -176,7 +176,7 @@ fn unclean(replicas: &[Replica]) -> Option<Recovery> {
 
 /// Returns the replica with the most complete log; the first one in the assignment wins a tie.
 ///
-/// A replica that is no holder can end with uncommitted records of a newer leader epoch than the last committed
+/// A replica that is not a holder can end with uncommitted records of a newer leader epoch than the last committed
 /// record. It therefore replaces a holder only if it provably has all of that holder's committed records.
 fn most_complete<'a>(
     replicas: impl DoubleEndedIterator<Item = &'a Replica> + Clone,

@@ -1,4 +1,4 @@
-//! Generated records: any of them, and sequences that make sense one after the other.
+//! Proptest strategies for metadata records, both arbitrary and related to each other.
 
 use std::sync::Arc;
 
@@ -158,7 +158,7 @@ fn token() -> impl Strategy<Value = DelegationToken> {
     })
 }
 
-/// A record about access or quotas.
+/// Generates a security or quota record.
 fn access_record() -> impl Strategy<Value = MetadataRecord> {
     prop_oneof![
         acl().prop_map(MetadataRecord::AccessControlEntry),
@@ -198,7 +198,7 @@ fn controller() -> impl Strategy<Value = MetadataRecord> {
     })
 }
 
-/// Any record, whether an image could take it or not.
+/// Generates any record, whether or not an image could apply it.
 pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
     let flags = (option::of(any::<bool>()), option::of(any::<bool>()));
     prop_oneof![
@@ -242,8 +242,8 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
     ]
 }
 
-/// Records on few topics, brokers and configs, so that they meet each other. Some contradict what
-/// came before; an image refuses those.
+/// Generates records for a small set of topics, brokers and configs, so that they interact. Some contradict earlier
+/// records, and an image rejects those.
 pub(crate) fn related_record() -> impl Strategy<Value = MetadataRecord> {
     fn topic(number: u8) -> Uuid {
         Uuid::from_bytes([number; 16])

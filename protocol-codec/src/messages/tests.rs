@@ -1,5 +1,5 @@
-//! Versions, nulls, ignorable fields and records elsewhere. The bytes of every message are compared
-//! with Kafka's in `tests/it`.
+//! Tests of versions, nulls, ignorable fields and externally stored records. `tests/it` compares the bytes of every
+//! message with Kafka's.
 
 use bytes::{Bytes, BytesMut};
 
@@ -25,7 +25,7 @@ fn the_table_of_apis_and_the_schemas_agree() {
             )
         };
         assert!(is_unsupported(key.versions().start() - 1), "{name}");
-        // The one version that Kafka 4.4 has and does not serve is InitProducerId's newest.
+        // Kafka 4.4 defines the newest InitProducerId version but does not serve it.
         let unstable = i16::from(*key == ApiKey::InitProducerId);
         assert!(is_unsupported(key.versions().end() + unstable + 1), "{name}");
     }
@@ -44,7 +44,7 @@ fn fields_outside_their_versions() {
         include_cluster_authorized_operations: true,
         ..Default::default()
     };
-    // Null topics mean all from version 1 on; version 0 has no null.
+    // Null means all topics from version 1. Version 0 does not allow null.
     assert_eq!(
         encoded(&request, 0),
         Err(EncodeError::UnexpectedNull { field: "topics", version: 0 })
@@ -105,7 +105,7 @@ fn a_fetch_response_is_a_list_of_pieces() {
             .unwrap();
     assert_eq!(encoded.splices.len(), 2);
 
-    // Put together, the pieces are what the same response with its records in memory is.
+    // With the splices filled in, the bytes decode as a response with its records in memory.
     let mut whole = encoded.buf.to_vec();
     for splice in encoded.splices.iter().rev() {
         let bytes = vec![splice.slot as u8; splice.len];

@@ -1,8 +1,8 @@
 //! The control records of the metadata log.
 //!
-//! A snapshot, the file `<end offset>-<epoch>.checkpoint`, is a sequence of batches like a segment:
-//! it begins with a control batch whose first record is the header, and ends with one that holds
-//! the footer. Without the footer it was not finished.
+//! A snapshot file, `<end offset>-<epoch>.checkpoint`, is a sequence of batches like a segment. It starts with a
+//! control batch that holds the header and ends with one that holds the footer. A snapshot without a footer is
+//! incomplete.
 
 use bytes::Bytes;
 
@@ -20,35 +20,35 @@ use crate::wire::{DecodeError, Reader};
 pub enum QuorumRecord {
     /// A controller has become the leader.
     LeaderChange(LeaderChangeMessage),
-    /// A snapshot begins.
+    /// The start of a snapshot.
     SnapshotHeader(SnapshotHeaderRecord),
-    /// A snapshot is complete.
+    /// The end of a complete snapshot.
     SnapshotFooter(SnapshotFooterRecord),
     /// The finalized version of KRaft.
     KRaftVersion(KRaftVersionRecord),
-    /// The voters are these.
+    /// The current set of voters.
     Voters(VotersRecord),
-    /// Something else, which readers pass over.
+    /// Another control record type, which readers skip.
     Other(ControlRecordType),
 }
 
-/// Why a control record cannot be read.
+/// An error while decoding a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumRecordError {
-    /// Its key.
+    /// The key is invalid.
     #[error(transparent)]
     Control(#[from] ControlError),
-    /// Its value.
+    /// The value is invalid.
     #[error(transparent)]
     Decode(#[from] DecodeError),
 }
 
 impl QuorumRecord {
-    /// Reads a record of a control batch. The structures are read in their first version and bytes
-    /// behind it are passed over, as Kafka does: later versions only append fields.
+    /// Decodes a record of a control batch. As in Kafka, it is read as version 0 and trailing bytes are ignored,
+    /// because later versions only append fields.
     ///
     /// # Errors
-    /// [`QuorumRecordError`] if key or value are too short or not well-formed.
+    /// [`QuorumRecordError`] if the key or value is truncated or malformed.
     pub fn decode(record: &RecordView<'_>) -> Result<Self, QuorumRecordError> {
         let value = || Reader::new(Bytes::copy_from_slice(record.value.unwrap_or_default()));
         Ok(match control_type(record)? {
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_first_version_of_a_newer_record_is_read() {
-        // Version 1: the directory id of each voter is left over.
+        // Version 1 adds each voter's directory ID, which is ignored.
         let mut newer = vec![0, 1, 0, 0, 0, 7, 1, 1, 0];
         newer.extend([9; 16]);
         let Ok(QuorumRecord::LeaderChange(change)) =

@@ -1,8 +1,7 @@
-//! A batch in a buffer, without copying, and the cutting of a buffer into batches.
+//! Zero-copy record batches, and splitting a buffer into batches.
 //!
-//! A [`BatchView`] or [`Batch`] has a header whose length, magic and size were checked against the buffer.
-//! It does not say that the checksum or the records are right: [`BatchView::verify_checksum`] and the record
-//! iterator do.
+//! The length and magic of a [`BatchView`] or [`Batch`] have been checked against its buffer. The checksum and the
+//! records are checked only by [`BatchView::verify_checksum`] and the record iterator.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -12,7 +11,7 @@ use super::header::{
 };
 use super::record::RecordIter;
 
-/// One batch in borrowed bytes.
+/// A record batch that borrows its bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -20,7 +19,7 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// The batch at the start of `bytes`; bytes after its end are left out.
+    /// Reads the batch at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
     /// `Truncated` if the batch is longer than `bytes`, otherwise as [`BatchHeader::read`].
@@ -32,37 +31,35 @@ impl<'a> BatchView<'a> {
         Ok(Self { header, bytes })
     }
 
-    /// The header.
+    /// Returns the header.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// All bytes of the batch.
+    /// Returns the whole batch, including the header.
     #[must_use]
     pub const fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The bytes after the header: the records, compressed if the attributes say so.
+    /// Returns the bytes after the header, which are the possibly compressed records.
     #[must_use]
     pub fn payload(&self) -> &'a [u8] {
         self.bytes.get(BATCH_OVERHEAD..).unwrap_or_default()
     }
 
-    /// Compares the checksum with the bytes.
+    /// Verifies the CRC.
     ///
     /// # Errors
-    /// `Checksum` if they do not fit.
+    /// `Checksum` if it does not match.
     pub fn verify_checksum(&self) -> Result<(), BatchError> {
         let computed = crc32c(self.bytes.get(CRC_START..).unwrap_or_default());
         let stored = self.header.crc;
         if computed == stored { Ok(()) } else { Err(BatchError::Checksum { stored, computed }) }
     }
 
-    /// The records, if they are not compressed.
-    ///
-    /// `None` for a compressed batch, whose payload has to be decompressed first.
+    /// Returns an iterator over the records, or `None` if the batch is compressed.
     #[must_use]
     pub fn records(&self) -> Option<RecordIter<'a>> {
         match self.header.attributes.compression() {
@@ -74,7 +71,7 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// One batch that shares the ownership of its bytes.
+/// A record batch that shares ownership of its bytes.
 #[derive(Clone, Debug)]
 pub struct Batch {
     header: BatchHeader,
@@ -82,7 +79,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The batch at the start of `bytes`; bytes after its end are left out.
+    /// Reads the batch at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
     /// As [`BatchView::read`].
@@ -91,56 +88,56 @@ impl Batch {
         Ok(Self { header: view.header, bytes: bytes.slice_ref(view.bytes) })
     }
 
-    /// The header.
+    /// Returns the header.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// All bytes of the batch.
+    /// Returns the whole batch, including the header.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The bytes after the header: the records, compressed if the attributes say so.
+    /// Returns the bytes after the header, which are the possibly compressed records.
     #[must_use]
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(BATCH_OVERHEAD.min(self.bytes.len())..)
     }
 
-    /// The same batch, borrowed.
+    /// Borrows this batch.
     #[must_use]
     pub fn view(&self) -> BatchView<'_> {
         BatchView { header: self.header, bytes: &self.bytes }
     }
 }
 
-/// Why a buffer does not go on with a batch.
+/// An error while splitting a buffer into batches.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum SplitError {
-    /// The buffer ends inside a batch: a fetch was cut at its size limit, or a crash came in the middle of
-    /// an append. A rest of nothing but zeros is torn too: file systems leave those after a power cut.
+    /// The buffer ends inside a batch, because a fetch reached its size limit or a crash interrupted an append. A tail
+    /// of only zeros also counts as torn, because file systems leave those after a power failure.
     #[error("the batch at position {position} ends after {available} bytes, {needed} are needed")]
     Torn {
-        /// Where the batch begins in the buffer.
+        /// Position of the batch in the buffer.
         position: usize,
-        /// Bytes that it takes, as far as is known.
+        /// Number of bytes that the batch needs, as far as is known.
         needed: usize,
-        /// Bytes that are there.
+        /// Number of bytes available.
         available: usize,
     },
     /// The bytes at this position are not a batch.
     #[error("no batch at position {position}: {source}")]
     Corrupt {
-        /// Where in the buffer.
+        /// Position in the buffer.
         position: usize,
-        /// What is wrong.
+        /// The cause.
         source: BatchError,
     },
 }
 
-/// The batches of a buffer; made by [`split_batches`].
+/// An iterator over the batches of a buffer, created by [`split_batches`].
 #[derive(Clone, Debug)]
 pub struct Batches {
     bytes: Bytes,
@@ -148,7 +145,7 @@ pub struct Batches {
     failed: bool,
 }
 
-/// Cuts `bytes` into batches, by their headers only: checksums are not compared.
+/// Splits `bytes` into batches by their headers, without verifying checksums.
 ///
 /// The iterator yields at most one error, as its last item.
 #[must_use]
@@ -157,7 +154,7 @@ pub const fn split_batches(bytes: Bytes) -> Batches {
 }
 
 impl Batches {
-    /// Where in the buffer the next batch begins: the number of bytes in the batches so far.
+    /// Returns the position of the next batch, which is the total size of the batches so far.
     #[must_use]
     pub const fn position(&self) -> usize {
         self.position

@@ -1,7 +1,7 @@
-//! Building a batch: for internal topics, control batches, tests and load generators.
+//! Builds record batches for internal topics, control batches, tests and load generators.
 //!
-//! The records are encoded as they come, so that a builder holds one copy of them; the header is written when
-//! the batch is finished. The bytes are those that Kafka's own builder writes for the same input.
+//! Records are encoded as they are appended, so the builder holds only one copy. The header is written last. The output
+//! matches that of Kafka's builder for the same input.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -15,13 +15,13 @@ use super::header::{
 use super::record::Header;
 use super::varint::{varint_len, varlong_len, write_varint, write_varlong};
 
-/// Why a batch could not be built.
+/// An error while building a batch.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum BuildError {
     /// The batch would have more than 2^31-1 bytes or records.
     #[error("the batch is too large: at most 2147483647 bytes and records")]
     TooLarge,
-    /// A timestamp lies too far from the first one for the format.
+    /// A timestamp's delta from the first one overflows.
     #[error("timestamp {0} cannot be expressed relative to the first one")]
     Timestamp(i64),
     /// The records could not be compressed.
@@ -29,7 +29,7 @@ pub enum BuildError {
     Compress(#[from] CompressError),
 }
 
-/// Collects records and makes a batch of them.
+/// Builds a record batch from appended records.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     base_offset: i64,
@@ -42,7 +42,7 @@ pub struct BatchBuilder {
     max_timestamp: i64,
     count: i32,
     compression: (Compression, Option<i32>),
-    // Room for the header, then the records.
+    // Space for the header, followed by the records.
     bytes: Vec<u8>,
 }
 
@@ -53,7 +53,7 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A builder of a plain batch: offset 0, no compression, create time, no producer.
+    /// Creates a builder with base offset 0, no compression, `CreateTime` timestamps and no producer.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -94,7 +94,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets how the records are compressed, at the codec's own level if there is none.
+    /// Sets the compression. A `level` of `None` uses the codec's default.
     #[must_use]
     pub const fn compression(mut self, kind: Compression, level: Option<i32>) -> Self {
         self.compression = (kind, level);
@@ -116,7 +116,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Makes the batch one of append time `at_ms`: its max timestamp, whatever the records say.
+    /// Uses `LogAppendTime`, with `at_ms` as the max timestamp regardless of the records' timestamps.
     #[must_use]
     pub const fn log_append_time(mut self, at_ms: i64) -> Self {
         self.attributes = self.attributes.with_timestamp_type(TimestampType::LogAppendTime);
@@ -124,13 +124,13 @@ impl BatchBuilder {
         self
     }
 
-    /// Number of records so far.
+    /// Returns the number of records so far.
     #[must_use]
     pub const fn records_count(&self) -> i32 {
         self.count
     }
 
-    /// Bytes of the batch so far, header included, before compression.
+    /// Returns the size so far in bytes, including the header and before compression.
     #[must_use]
     pub const fn uncompressed_size(&self) -> usize {
         self.bytes.len()
@@ -139,7 +139,7 @@ impl BatchBuilder {
     /// Appends a record with the next offset.
     ///
     /// # Errors
-    /// `TooLarge` and `Timestamp`; the builder is unchanged then.
+    /// `TooLarge` or `Timestamp`. The builder is then unchanged.
     pub fn append(
         &mut self,
         timestamp_ms: i64,
@@ -195,7 +195,7 @@ impl BatchBuilder {
 
     /// Finishes the batch.
     ///
-    /// A batch without records has no meaning to a consumer; it keeps offset delta -1 here.
+    /// An empty batch gets a last offset delta of -1 and is meaningless to consumers.
     ///
     /// # Errors
     /// `TooLarge` and `Compress`.
@@ -247,7 +247,7 @@ fn write_nullable(out: &mut Vec<u8>, field: Option<&[u8]>) {
     }
 }
 
-// Fields that are too long make the record too long, which is refused before anything is written.
+// An oversized field makes the record too long, which is rejected before anything is written.
 fn length_of(bytes: &[u8]) -> i32 {
     i32::try_from(bytes.len()).unwrap_or(i32::MAX)
 }

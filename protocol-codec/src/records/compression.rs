@@ -1,10 +1,9 @@
 //! Compression and decompression of the records of a batch.
 //!
-//! Decompression is streamed: a [`Decompressor`] shows one window of output after the other and keeps
-//! nothing behind it, so a batch is checked in memory that does not grow with what it claims to contain.
-//! What bounds it:
+//! Decompression is streamed. A [`Decompressor`] exposes one window of output at a time and keeps no earlier output, so
+//! the memory for validating a batch does not depend on the size that it claims. The bounds are:
 //!
-//! | codec | memory beside the input |
+//! | codec | memory in addition to the input |
 //! |---|---|
 //! | gzip | a 64 KiB window and inflate's 32 KiB history |
 //! | snappy, framed | one frame (32 KiB from Java); its declared length is checked first |
@@ -12,15 +11,14 @@
 //! | lz4 | one block: 64 KiB from Kafka's clients, at most 4 MiB |
 //! | zstd | a 64 KiB window and the frame's own window, at most the output so far and at most 128 MiB |
 //!
-//! and in every case the output budget: the first window beyond it is an error. Contexts and windows are kept
-//! per thread between batches (up to a few MiB, see `scratch`), so that a batch that is like the one before
-//! allocates nothing.
+//! The output limit always applies too: the first window that exceeds it is an error. Each thread caches its contexts
+//! and windows (up to a few MiB, see `scratch`), so a series of similar batches allocates nothing.
 //!
 //! Windows above 4 MiB share a limit of 256 MiB per process. Once its output exceeds 1 MiB, a decompressor may block until
 //! others are dropped. Never keep one across an `await` or while using another one.
 //!
-//! What is accepted is what Kafka's own consumer can read. Like Kafka, the decompressor ignores bytes after a gzip
-//! stream or an lz4 frame, and up to three bytes after framed snappy; see [`Decompressor::trailing_bytes`].
+//! The decompressor accepts the same input as Kafka's Java consumer. Like Kafka, it ignores bytes after a gzip stream
+//! or an lz4 frame, and up to three bytes after framed snappy; see [`Decompressor::trailing_bytes`].
 
 use thiserror::Error;
 
@@ -33,21 +31,21 @@ mod scratch;
 mod snappy;
 mod zstd;
 
-/// Bytes of output that codecs without blocks of their own produce at a time.
+/// Output size per step for codecs that have no blocks of their own.
 const WINDOW: usize = 64 * 1024;
 
-/// Why compressed bytes could not be decompressed.
+/// An error during decompression.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum DecompressError {
-    /// The bytes are not what the codec writes.
+    /// The input is not valid for the codec.
     #[error("failed to decompress {}: {reason}", kind.name())]
     Corrupt {
         /// The codec.
         kind: Compression,
-        /// What is wrong.
+        /// The cause.
         reason: &'static str,
     },
-    /// More output than allowed.
+    /// The output exceeds the limit.
     #[error("the records decompress to more than {limit} bytes")]
     TooLarge {
         /// The budget in bytes.
@@ -55,18 +53,18 @@ pub enum DecompressError {
     },
 }
 
-/// Why bytes could not be compressed.
+/// An error during compression.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum CompressError {
-    /// The level is not one of this codec.
+    /// The codec does not support this level.
     #[error("compression level {level} is not valid for {}", kind.name())]
     Level {
         /// The codec.
         kind: Compression,
-        /// The level asked for.
+        /// The requested level.
         level: i32,
     },
-    /// The codec failed; in practice it had no memory.
+    /// The codec failed, which in practice means that it ran out of memory.
     #[error("failed to compress with {}", kind.name())]
     Failed {
         /// The codec.
@@ -87,7 +85,7 @@ enum Stream<'a> {
 pub struct Decompressor<'a> {
     stream: Stream<'a>,
     scratch: Scratch,
-    // The part of the scratch window that was produced and not consumed yet.
+    // The range of the scratch window that is produced but not yet consumed.
     start: usize,
     end: usize,
     produced: usize,
@@ -104,10 +102,10 @@ impl std::fmt::Debug for Decompressor<'_> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// Starts on `input`, all of it, of which at most `limit` bytes may come out.
+    /// Starts decompressing `input`, with at most `limit` bytes of output.
     ///
     /// # Errors
-    /// The input does not begin as the codec's data do.
+    /// `Corrupt` if the codec's header is invalid.
     pub fn new(kind: Compression, input: &'a [u8], limit: usize) -> Result<Self, DecompressError> {
         let mut scratch = scratch::take();
         let stream = match kind {
@@ -120,10 +118,10 @@ impl<'a> Decompressor<'a> {
         Ok(Self { stream, scratch, start: 0, end: 0, produced: 0, limit })
     }
 
-    /// The bytes that were produced and not consumed; produces more if there are none. Empty at the end.
+    /// Returns the unconsumed output, decompressing more if there is none. The slice is empty at the end.
     ///
     /// # Errors
-    /// `Corrupt` and `TooLarge`; the decompressor is of no use then.
+    /// `Corrupt` or `TooLarge`. The decompressor cannot be used afterwards.
     #[inline]
     pub fn window(&mut self) -> Result<&[u8], DecompressError> {
         if self.start == self.end {
@@ -135,7 +133,7 @@ impl<'a> Decompressor<'a> {
         })
     }
 
-    /// Marks `count` bytes of the window as read; at most the length of the window.
+    /// Marks `count` bytes of the window as read. `count` must not exceed the window's length.
     #[inline]
     pub fn consume(&mut self, count: usize) {
         match &mut self.stream {
@@ -144,7 +142,7 @@ impl<'a> Decompressor<'a> {
         }
     }
 
-    /// Bytes produced so far.
+    /// Returns the number of bytes produced so far.
     #[must_use]
     pub const fn produced(&self) -> usize {
         self.produced
@@ -165,7 +163,7 @@ impl<'a> Decompressor<'a> {
     fn fill(&mut self) -> Result<(), DecompressError> {
         let room = self.limit - self.produced;
         let produced = match &mut self.stream {
-            // What is not compressed is its own window, counted when it is first seen.
+            // Uncompressed input serves as the window, and is counted on first use.
             Stream::Plain(input) => {
                 return if self.produced > 0 || input.len() <= room {
                     self.produced = self.produced.max(input.len());
@@ -201,7 +199,7 @@ impl Drop for Decompressor<'_> {
     }
 }
 
-/// Decompresses all of `input`, which must not give more than `limit` bytes.
+/// Decompresses all of `input`, with at most `limit` bytes of output.
 ///
 /// # Errors
 /// `Corrupt` and `TooLarge`.
@@ -223,7 +221,8 @@ pub fn decompress(
     }
 }
 
-/// Whether `level` is one of `kind`: 1-9 for gzip (and -1, its default), 1-17 for lz4, -131072-22 for zstd.
+/// Returns whether `kind` supports `level`: 1 to 9 or the default -1 for gzip, 1 to 17 for lz4, and -131072 to 22 for
+/// zstd.
 #[must_use]
 pub fn is_valid_level(kind: Compression, level: i32) -> bool {
     match kind {
@@ -236,11 +235,10 @@ pub fn is_valid_level(kind: Compression, level: i32) -> bool {
 
 /// Compresses `input` as Kafka's clients do and appends the result to `output`.
 ///
-/// Without a level it is the codec's default. lz4 has one level here: the others of Kafka are accepted and
-/// compress the same.
+/// A `level` of `None` uses the codec's default. All of Kafka's lz4 levels are accepted, but give the same output.
 ///
 /// # Errors
-/// `Level`, and `Failed` if the codec does.
+/// `Level` for an invalid level, or `Failed` if the codec fails.
 pub fn compress(
     kind: Compression,
     level: Option<i32>,

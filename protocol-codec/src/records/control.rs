@@ -1,12 +1,12 @@
-//! Control batches: records that the cluster writes into a partition for itself and that clients skip.
+//! Control batches, which brokers write into a partition and clients skip.
 //!
 //! ```text
 //! key of every control record:   int16 version = 0, int16 type
 //! value of COMMIT and ABORT:     int16 version = 0, int32 coordinator epoch
 //! ```
 //!
-//! A control batch holds one record. Longer keys and values come from newer versions, which may only add
-//! fields: the fields known here are read and the rest is ignored, as Kafka does.
+//! A control batch holds one record. Newer versions may only append fields to the key and value, so extra bytes are
+//! ignored, as in Kafka.
 
 use bytes::{Buf, Bytes};
 use thiserror::Error;
@@ -16,7 +16,7 @@ use super::builder::{BatchBuilder, BuildError};
 use super::header::NO_SEQUENCE;
 use super::record::{MalformedRecord, RecordView};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ControlRecordType {
     /// A transaction was aborted.
@@ -33,12 +33,12 @@ pub enum ControlRecordType {
     KRaftVersion,
     /// The voters of the metadata quorum.
     KRaftVoters,
-    /// A type that is not known here and must be ignored.
+    /// An unknown type, which must be ignored.
     Unknown(i16),
 }
 
 impl ControlRecordType {
-    /// The type with this id.
+    /// Returns the type with this ID.
     #[must_use]
     pub const fn from_id(id: i16) -> Self {
         match id {
@@ -53,7 +53,7 @@ impl ControlRecordType {
         }
     }
 
-    /// The id on the wire.
+    /// Returns the ID on the wire.
     #[must_use]
     pub const fn id(self) -> i16 {
         match self {
@@ -69,13 +69,13 @@ impl ControlRecordType {
     }
 }
 
-/// Why a control record could not be read.
+/// An error while reading a control record.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum ControlError {
     /// The batch is not a control batch.
     #[error("the batch is not a control batch")]
     NotControl,
-    /// The batch is compressed or holds no record; Kafka writes neither.
+    /// The batch is compressed or empty. Kafka writes neither.
     #[error("the control batch holds no readable record")]
     NoRecord,
     /// The record is not well-formed.
@@ -84,10 +84,10 @@ pub enum ControlError {
     /// The key or the value is shorter than its fields.
     #[error("the {0} of the control record is too short")]
     TooShort(&'static str),
-    /// A negative version.
+    /// The version is negative.
     #[error("invalid version {0} in a control record")]
     Version(i16),
-    /// The record is of another type than the one asked for.
+    /// The record is neither a commit nor an abort marker.
     #[error("the control record is not a transaction marker")]
     NotEndOfTransaction,
 }
@@ -106,25 +106,24 @@ pub fn control_type(record: &RecordView<'_>) -> Result<ControlRecordType, Contro
     Ok(ControlRecordType::from_id(id))
 }
 
-/// The key of a control record.
+/// Returns the key of a control record.
 #[must_use]
 pub fn control_key(kind: ControlRecordType) -> [u8; 4] {
     let [high, low] = kind.id().to_be_bytes();
     [0, 0, high, low]
 }
 
-/// The end of a transaction in one partition.
+/// A commit or abort marker, which ends a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransactionMarker {
-    /// Committed, or else aborted.
+    /// `true` for a commit, `false` for an abort.
     pub committed: bool,
-    /// Epoch of the transaction coordinator that decided it; older ones are fenced by it.
+    /// Epoch of the transaction coordinator that wrote the marker. It fences older coordinators.
     pub coordinator_epoch: i32,
 }
 
 impl EndTransactionMarker {
-    /// The control batch that ends a transaction of this producer. The caller sets offset and leader epoch
-    /// when it appends.
+    /// Builds the control batch that ends this producer's transaction. The offset and leader epoch are set on append.
     ///
     /// # Errors
     /// None in practice: one small record always fits.
@@ -151,7 +150,7 @@ impl EndTransactionMarker {
     /// Reads the marker in a control batch.
     ///
     /// # Errors
-    /// The batch holds another control record, or none that can be read.
+    /// The batch has no readable control record, or the record is not a transaction marker.
     pub fn from_batch(batch: &BatchView<'_>) -> Result<Self, ControlError> {
         let record = control_record(batch)?;
         let committed = match control_type(&record)? {
@@ -169,7 +168,7 @@ impl EndTransactionMarker {
     }
 }
 
-/// The record of a control batch.
+/// Returns the record of a control batch.
 ///
 /// # Errors
 /// `NotControl`, `NoRecord` and `Malformed`.
@@ -213,7 +212,7 @@ mod tests {
         assert_eq!(batch(true, &[255, 255, 0, 1], &value), Err(ControlError::Version(-1)));
         assert_eq!(batch(true, &[0, 0, 0, 2], &value), Err(ControlError::NotEndOfTransaction));
         assert_eq!(batch(true, &[0, 0, 0, 1], &value[..5]), Err(ControlError::TooShort("value")));
-        // A newer version with more fields is read as far as it is known.
+        // The extra fields of a newer version are ignored.
         let newer = [0, 1, 0, 0, 0, 9, 1, 1];
         let marker = EndTransactionMarker { committed: true, coordinator_epoch: 9 };
         assert_eq!(batch(true, &[0, 1, 0, 1, 5], &newer), Ok(marker));

@@ -1,22 +1,12 @@
 //! The header of a record batch, and its checksum.
 //!
-//! ```text
-//!  at  bytes  field                      in the CRC
-//!   0      8  base offset                no: the broker assigns it
-//!   8      4  batch length               no: bytes from position 12 to the end of the batch
-//!  12      4  partition leader epoch     no: the broker assigns it
-//!  16      1  magic = 2                  no
-//!  17      4  CRC-32C of bytes 21..end   no
-//!  21      2  attributes                 yes
-//!  23      4  last offset delta          yes
-//!  27      8  base timestamp, ms         yes
-//!  35      8  max timestamp, ms          yes
-//!  43      8  producer id, or -1         yes
-//!  51      2  producer epoch, or -1      yes
-//!  53      4  base sequence, or -1       yes
-//!  57      4  number of records          yes
-//!  61         records, compressed together if the attributes say so
-//! ```
+//! ```text\n at  bytes  field                      in the CRC\n  0      8  base offset                no: the broker
+//! assigns it\n  8      4  batch length               no: bytes from position 12 to the end of the batch\n 12      4
+//! partition leader epoch     no: the broker assigns it\n 16      1  magic = 2                  no\n 17      4  CRC-32C
+//! of bytes 21..end   no\n 21      2  attributes                 yes\n 23      4  last offset delta          yes\n 27
+//! 8  base timestamp, ms         yes\n 35      8  max timestamp, ms          yes\n 43      8  producer id, or -1
+//! yes\n 51      2  producer epoch, or -1      yes\n 53      4  base sequence, or -1       yes\n 57      4  number of
+//! records          yes\n 61         records, optionally compressed as a whole\n```
 //!
 //! All integers are big-endian. Attributes: bits 0-2 compression, bit 3 timestamp type, bit 4 transactional,
 //! bit 5 control batch, bit 6 delete horizon (the base timestamp is then the horizon), the rest unused.
@@ -24,30 +14,30 @@
 use bytes::{Buf, BufMut};
 use thiserror::Error;
 
-/// Bytes of a batch header: everything before the records.
+/// Size of a batch header in bytes.
 pub const BATCH_OVERHEAD: usize = 61;
-/// Bytes of base offset and batch length, which the batch length does not count.
+/// Size of the base offset and batch length fields, which the batch length excludes.
 pub const LOG_OVERHEAD: usize = 12;
 /// The only magic that is read and written.
 pub const MAGIC_V2: i8 = 2;
-/// Where the bytes begin that the CRC covers.
+/// Position of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
 
-/// "No producer id": a batch of a producer that is neither idempotent nor transactional.
+/// The producer ID of a producer that is neither idempotent nor transactional.
 pub const NO_PRODUCER_ID: i64 = -1;
-/// "No producer epoch".
+/// The producer epoch of a batch without a producer ID.
 pub const NO_PRODUCER_EPOCH: i16 = -1;
-/// "No sequence".
+/// The base sequence of a batch without sequence numbers.
 pub const NO_SEQUENCE: i32 = -1;
-/// "No timestamp".
+/// The timestamp of a record that has none.
 pub const NO_TIMESTAMP: i64 = -1;
-/// "No partition leader epoch".
+/// The partition leader epoch of a batch that has not been appended yet.
 pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 
-/// How the records of a batch are compressed.
+/// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None = 0,
     /// gzip, RFC 1952.
@@ -61,16 +51,16 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// Every kind, in order of its id.
+    /// All codecs, ordered by ID.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The kind with this id, if there is one: ids 5 to 7 mean nothing.
+    /// Returns the codec with this ID. IDs 5 to 7 are unassigned.
     #[must_use]
     pub fn from_id(id: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == id)
     }
 
-    /// The name in Kafka's configuration: `none`, `gzip`, `snappy`, `lz4`, `zstd`.
+    /// Returns the name in Kafka's configs: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -83,13 +73,13 @@ impl Compression {
     }
 }
 
-/// Who sets the timestamps of a batch.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum TimestampType {
-    /// The producer; each record has its own.
+    /// The producer sets each record's timestamp.
     #[default]
     CreateTime,
-    /// The broker; all records have the batch's max timestamp.
+    /// The broker sets the batch's max timestamp, which applies to all records.
     LogAppendTime,
 }
 
@@ -104,19 +94,19 @@ impl Attributes {
     const CONTROL: i16 = 0x20;
     const DELETE_HORIZON: i16 = 0x40;
 
-    /// The attributes with these bits. Unused bits are kept.
+    /// Creates attributes from their bits, preserving unused bits.
     #[must_use]
     pub const fn from_bits(bits: i16) -> Self {
         Self(bits)
     }
 
-    /// The bits as they are on the wire.
+    /// Returns the bits as on the wire.
     #[must_use]
     pub const fn bits(self) -> i16 {
         self.0
     }
 
-    /// How the records are compressed.
+    /// Returns the compression codec.
     ///
     /// # Errors
     /// `UnknownCompression` for the ids 5 to 7.
@@ -125,7 +115,7 @@ impl Attributes {
         Compression::from_id(id).ok_or(BatchError::UnknownCompression { id })
     }
 
-    /// Who sets the timestamps.
+    /// Returns the timestamp type.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
@@ -135,55 +125,55 @@ impl Attributes {
         }
     }
 
-    /// Whether the batch is part of a transaction.
+    /// Returns whether the batch is part of a transaction.
     #[must_use]
     pub const fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether the batch holds control records, which consumers do not see.
+    /// Returns whether the batch holds control records, which are hidden from applications.
     #[must_use]
     pub const fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Whether the base timestamp is the time at which tombstones of this batch may go (KIP-534).
+    /// Returns whether the base timestamp is the time after which tombstones may be removed (KIP-534).
     #[must_use]
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// These attributes with another compression.
+    /// Returns a copy with this compression codec.
     #[must_use]
     pub const fn with_compression(self, kind: Compression) -> Self {
         Self(self.0 & !Self::COMPRESSION | kind as i16)
     }
 
-    /// These attributes with another timestamp type.
+    /// Returns a copy with this timestamp type.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         self.with(Self::LOG_APPEND_TIME, matches!(kind, TimestampType::LogAppendTime))
     }
 
-    /// These attributes with the transactional bit set or not.
+    /// Returns a copy with the transactional bit set to `on`.
     #[must_use]
     pub const fn with_transactional(self, on: bool) -> Self {
         self.with(Self::TRANSACTIONAL, on)
     }
 
-    /// These attributes with the control bit set or not.
+    /// Returns a copy with the control bit set to `on`.
     #[must_use]
     pub const fn with_control(self, on: bool) -> Self {
         self.with(Self::CONTROL, on)
     }
 
-    /// These attributes with the delete horizon bit set or not.
+    /// Returns a copy with the delete horizon bit set to `on`.
     #[must_use]
     pub const fn with_delete_horizon(self, on: bool) -> Self {
         self.with(Self::DELETE_HORIZON, on)
     }
 
-    /// These attributes without the bits that mean nothing.
+    /// Returns a copy with the unused bits cleared.
     #[must_use]
     pub const fn without_unused_bits(self) -> Self {
         Self(self.0 & 0x7f)
@@ -200,30 +190,30 @@ impl std::fmt::Debug for Attributes {
     }
 }
 
-/// Why bytes are not a record batch.
+/// An error while reading a record batch.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum BatchError {
-    /// Fewer bytes than the batch says it has.
+    /// The buffer is shorter than the batch.
     #[error("the batch needs {needed} bytes, but only {available} are available")]
     Truncated {
-        /// Bytes that the batch, or its header, takes.
+        /// Size of the batch, or of its header.
         needed: usize,
-        /// Bytes that are there.
+        /// Number of bytes available.
         available: usize,
     },
-    /// A batch length that leaves no room for the header.
+    /// The batch length is too small for the header.
     #[error("invalid batch length {length}: the minimum is {}", BATCH_OVERHEAD - LOG_OVERHEAD)]
     InvalidLength {
-        /// The batch length as found.
+        /// The declared batch length.
         length: i32,
     },
     /// A magic other than 2.
     #[error("magic {magic} is not supported")]
     UnsupportedMagic {
-        /// The magic as found.
+        /// The magic byte.
         magic: i8,
     },
-    /// The checksum does not fit the bytes.
+    /// The CRC does not match.
     #[error("the batch is corrupt (stored crc = {stored}, computed crc = {computed})")]
     Checksum {
         /// The CRC in the header.
@@ -231,32 +221,32 @@ pub enum BatchError {
         /// The CRC of the bytes.
         computed: u32,
     },
-    /// A compression that does not exist.
+    /// The compression ID is unassigned.
     #[error("compression id {id} is unknown")]
     UnknownCompression {
-        /// The id as found, 5 to 7.
+        /// The ID, from 5 to 7.
         id: u8,
     },
 }
 
-/// The header of a batch; the module's documentation has the byte map.
+/// A record batch header. The module documentation shows its layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Bytes of the batch after this field.
     pub batch_length: i32,
-    /// Epoch of the leader that appended the batch, -1 before that.
+    /// Epoch of the leader that appended the batch, or -1 before the append.
     pub partition_leader_epoch: i32,
-    /// Version of the format: always 2 in a header that was read here.
+    /// The format version, which is always 2 after a successful read.
     pub magic: i8,
     /// CRC-32C of everything after this field.
     pub crc: u32,
     /// Flags.
     pub attributes: Attributes,
-    /// Offset of the last record, relative to the base offset; compaction keeps it.
+    /// Offset of the last record, relative to the base offset. Compaction preserves it.
     pub last_offset_delta: i32,
-    /// Timestamp in ms that the records' deltas add to.
+    /// Timestamp in ms to which the records' deltas are added.
     pub base_timestamp: i64,
     /// Largest timestamp of the records in ms, or the append time.
     pub max_timestamp: i64,
@@ -271,10 +261,10 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`. The checksum is not looked at.
+    /// Reads the header at the start of `bytes`, without verifying the checksum.
     ///
     /// # Errors
-    /// `Truncated`, `InvalidLength` (also for a length that no batch could have) and `UnsupportedMagic`.
+    /// `Truncated`, `InvalidLength` or `UnsupportedMagic`.
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(mut head) = bytes.first_chunk::<BATCH_OVERHEAD>().map(<[u8; 61]>::as_slice) else {
             return Err(Self::why_too_short(bytes));
@@ -294,7 +284,7 @@ impl BatchHeader {
             base_sequence: head.get_i32(),
             records_count: head.get_i32(),
         };
-        // The magic comes first: the older formats' smallest batches are shorter than ours.
+        // Check the magic first, because the older formats allow shorter lengths.
         if header.magic != MAGIC_V2 && header.batch_length > 0 {
             return Err(BatchError::UnsupportedMagic { magic: header.magic });
         }
@@ -302,7 +292,7 @@ impl BatchHeader {
         Ok(header)
     }
 
-    // A short buffer may already show that this is no batch at all, which matters to recovery.
+    // Even a partial header can prove that the data is corrupt and not merely torn, which matters to recovery.
     fn why_too_short(bytes: &[u8]) -> BatchError {
         let available = bytes.len();
         let length = bytes.get(8..LOG_OVERHEAD).map(|mut field| field.get_i32());
@@ -319,7 +309,7 @@ impl BatchHeader {
         }
     }
 
-    /// The header as bytes.
+    /// Encodes the header.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; BATCH_OVERHEAD] {
         let mut bytes = [0; BATCH_OVERHEAD];
@@ -340,31 +330,31 @@ impl BatchHeader {
         bytes
     }
 
-    /// Bytes of the whole batch, header included.
+    /// Returns the size of the whole batch in bytes, including the header.
     #[must_use]
     pub fn size(&self) -> usize {
         LOG_OVERHEAD + usize::try_from(self.batch_length).unwrap_or(0)
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset after the last record.
+    /// Returns the offset after the last record.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)
     }
 
-    /// Whether an idempotent or transactional producer wrote the batch.
+    /// Returns whether an idempotent or transactional producer wrote the batch.
     #[must_use]
     pub const fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Sequence of the last record, or -1 without sequences. Sequences wrap from 2^31-1 to 0.
+    /// Returns the sequence of the last record, or -1 if there is none. Sequences wrap from 2^31-1 to 0.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE {
@@ -373,7 +363,7 @@ impl BatchHeader {
         increment_sequence(self.base_sequence, self.last_offset_delta)
     }
 
-    /// The CRC that belongs to this header in front of `payload` (everything after the header).
+    /// Computes the CRC of a batch with this header and `payload`, the bytes after the header.
     #[must_use]
     pub fn checksum(&self, payload: &[u8]) -> u32 {
         let bytes = self.to_bytes();
@@ -384,13 +374,13 @@ impl BatchHeader {
     }
 }
 
-/// `sequence + increment`, wrapping from 2^31-1 to 0 as producers do.
+/// Returns `sequence + increment`, wrapping from 2^31-1 to 0 as producers do.
 #[must_use]
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     sequence.wrapping_add(increment) & i32::MAX
 }
 
-/// CRC-32C (Castagnoli), the checksum of record batches.
+/// Computes CRC-32C (Castagnoli), the checksum of record batches.
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32

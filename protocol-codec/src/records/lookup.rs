@@ -1,4 +1,4 @@
-//! Reading any batch, compressed or not: its records, and the search for timestamps that ListOffsets needs.
+//! Reads the records of compressed and uncompressed batches, and searches them by timestamp for ListOffsets.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use super::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
 use super::record::{MalformedRecord, RecordIter};
 use super::stream::{Limits, ReadError, RecordShape, walk};
 
-/// The records of a batch, decompressed if they were compressed.
+/// The uncompressed records of a batch.
 #[derive(Clone, Debug)]
 pub struct PlainRecords<'a> {
     bytes: Cow<'a, [u8]>,
@@ -17,13 +17,13 @@ pub struct PlainRecords<'a> {
 }
 
 impl PlainRecords<'_> {
-    /// The records, one after the other.
+    /// Returns an iterator over the records.
     #[must_use]
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter::new(&self.bytes, self.count)
     }
 
-    /// All records as bytes.
+    /// Returns the encoded records.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -49,7 +49,7 @@ pub struct TimestampAndOffset {
 }
 
 impl BatchHeader {
-    /// The timestamp of a record with this delta: its own, or the batch's where the broker sets it.
+    /// Returns the timestamp of a record with this delta. With `LogAppendTime` it is the batch's max timestamp.
     #[must_use]
     pub fn timestamp_of(&self, timestamp_delta: i64) -> i64 {
         match self.attributes.timestamp_type() {
@@ -58,7 +58,7 @@ impl BatchHeader {
         }
     }
 
-    /// The offset of a record with this delta.
+    /// Returns the offset of a record with this delta.
     #[must_use]
     pub fn offset_of(&self, offset_delta: i32) -> i64 {
         self.base_offset.wrapping_add(i64::from(offset_delta))
@@ -66,10 +66,10 @@ impl BatchHeader {
 }
 
 impl<'a> BatchView<'a> {
-    /// The records of any batch: a slice of it, or a decompressed copy of at most `limit` bytes.
+    /// Returns the records, either borrowed or as a decompressed copy of at most `limit` bytes.
     ///
     /// # Errors
-    /// The records cannot be decompressed; whether they are well-formed shows when they are read.
+    /// Decompression fails. Malformed records are detected only when iterating.
     pub fn plain_records(&self, limit: usize) -> Result<PlainRecords<'a>, DecompressError> {
         let bytes = match self.compression()? {
             Compression::None => Cow::Borrowed(self.payload()),
@@ -78,7 +78,7 @@ impl<'a> BatchView<'a> {
         Ok(PlainRecords { bytes, count: self.header().records_count })
     }
 
-    /// The first record at or after `from_offset` whose timestamp is `target_ms` or later.
+    /// Returns the first record at or after `from_offset` whose timestamp is at least `target_ms`.
     ///
     /// # Errors
     /// The records cannot be read.
@@ -94,7 +94,7 @@ impl<'a> BatchView<'a> {
         self.find(|found| found.timestamp >= target_ms && found.offset >= from_offset)
     }
 
-    /// The first record with the batch's max timestamp; none in a batch without timestamps.
+    /// Returns the first record with the batch's max timestamp, or `None` if the batch has no timestamps.
     ///
     /// # Errors
     /// The records cannot be read.
@@ -126,7 +126,7 @@ impl<'a> BatchView<'a> {
         Ok(answer)
     }
 
-    /// Reads all records and shows the offset delta of each, in memory that does not grow with them.
+    /// Calls `each` with every record's offset delta, in bounded memory.
     ///
     /// # Errors
     /// The records cannot be read.

@@ -1,4 +1,4 @@
-//! The records inside a batch, once they are not compressed.
+//! The uncompressed records inside a batch.
 //!
 //! ```text
 //! length          varint   bytes of the record after this field
@@ -13,73 +13,73 @@
 //! headers: key length varint, key (UTF-8), value length varint (-1: null), value
 //! ```
 //!
-//! A negative key or value length means null, whatever the number, as in Kafka. Nothing is copied and nothing
-//! is allocated: a record is a set of slices of the batch.
+//! As in Kafka, any negative key or value length means null. Reading a record borrows from the batch and does not copy
+//! or allocate.
 
 use thiserror::Error;
 
 use super::varint::{VarintError, read_varint, read_varlong};
 
-/// Why the bytes of a batch are not the records that its header announces.
+/// The reason why a batch's records are malformed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum MalformedRecord {
     /// The number of records in the batch header is negative.
     #[error("found invalid record count {0} in the batch header")]
     RecordCount(i32),
-    /// A number inside a record does not end, or the record ends inside it.
+    /// A varint is too long or truncated.
     #[error("found invalid record structure: {0}")]
     Varint(#[from] VarintError),
-    /// A record's length is negative or larger than what is left of the batch.
+    /// A record's length is negative or exceeds the rest of the batch.
     #[error(
         "invalid record size: expected {length} bytes in record payload, but {remaining} remain"
     )]
     Length {
-        /// The length as found.
+        /// The declared length.
         length: i32,
-        /// Bytes left of the batch.
+        /// Remaining bytes of the batch.
         remaining: usize,
     },
-    /// A key, value or header reaches beyond its record.
+    /// A key, value or header extends beyond its record.
     #[error("found invalid record structure: {field} of {length} bytes where {remaining} remain")]
     Field {
-        /// Which part of the record.
+        /// The name of the field.
         field: &'static str,
-        /// Its length as found.
+        /// The declared length.
         length: i32,
-        /// Bytes left of the record.
+        /// Remaining bytes of the record.
         remaining: usize,
     },
-    /// The number of headers is negative or larger than what is left of the record.
+    /// The number of headers is negative or exceeds the rest of the record.
     #[error("found invalid number of record headers: {count} where {remaining} bytes remain")]
     HeaderCount {
-        /// The count as found.
+        /// The declared count.
         count: i32,
-        /// Bytes left of the record.
+        /// Remaining bytes of the record.
         remaining: usize,
     },
     /// A header has no key.
     #[error("invalid negative header key size {0}")]
     HeaderKey(i32),
-    /// The fields of a record end before its length says.
+    /// A record has bytes after its last field.
     #[error("invalid record size: {0} bytes remain after the last header")]
     TrailingBytes(usize),
-    /// The batch holds more bytes than its records.
+    /// The batch has bytes after its last record.
     #[error("incorrect declared batch size, {0} bytes remain after the last record")]
     TrailingRecords(usize),
 }
 
-/// One record, as slices of its batch.
+/// A record that borrows from its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
-    /// Unused so far.
+    /// Currently unused.
     pub attributes: i8,
-    /// To be added to the batch's base timestamp, in ms.
+    /// Milliseconds relative to the batch's base timestamp.
     pub timestamp_delta: i64,
-    /// To be added to the batch's base offset.
+    /// Offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// The key, if there is one.
     pub key: Option<&'a [u8]>,
-    /// The value; none in a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,
     /// The headers, in the order in which they were written; keys may repeat.
     pub headers: Headers<'a>,
@@ -89,7 +89,7 @@ impl<'a> RecordView<'a> {
     /// Reads the record at the start of `input`, length included, and moves `input` past it.
     ///
     /// # Errors
-    /// The record is not well-formed; how far `input` moved is not specified then.
+    /// The record is malformed. The position of `input` is then unspecified.
     #[inline]
     pub fn read(input: &mut &'a [u8]) -> Result<Self, MalformedRecord> {
         let length = read_varint(input)?;
@@ -124,13 +124,13 @@ impl<'a> RecordView<'a> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// The key: UTF-8 by the specification, which brokers do not check.
+    /// The key. It should be UTF-8, but brokers do not check that.
     pub key: &'a [u8],
     /// The value, if there is one.
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of a record: an iterator over checked bytes.
+/// An iterator over a record's headers, which have already been validated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Headers<'a> {
     count: usize,
@@ -144,7 +144,7 @@ impl<'a> Headers<'a> {
         if found == 0 {
             return Ok(Self::default());
         }
-        // A header takes two bytes at least, so a larger count is a lie; the loop below needs no other bound.
+        // A header takes at least two bytes, so the record's size bounds the count and the loop below.
         let lie = MalformedRecord::HeaderCount { count: found, remaining: body.len() };
         let count = usize::try_from(found).map_err(|_| lie)?;
         if count > body.len() {
@@ -164,7 +164,7 @@ impl<'a> Iterator for Headers<'a> {
 
     fn next(&mut self) -> Option<Header<'a>> {
         self.count = self.count.checked_sub(1)?;
-        // `read` went through the same bytes before.
+        // `read` has already validated these bytes.
         read_header(&mut self.bytes).ok()
     }
 
@@ -211,10 +211,9 @@ fn take<'a>(
     Ok(taken)
 }
 
-/// The records of a batch, one after the other.
+/// An iterator over the records of a batch.
 ///
-/// Yields an error once and nothing after it: when a record is not well-formed, and when bytes remain
-/// after the last one.
+/// It ends with a single error if a record is malformed or bytes remain after the last one.
 #[derive(Clone, Debug)]
 pub struct RecordIter<'a> {
     remaining: i32,
@@ -223,7 +222,7 @@ pub struct RecordIter<'a> {
 }
 
 impl<'a> RecordIter<'a> {
-    /// The `count` records in `bytes`, which must not be compressed.
+    /// Creates an iterator over `count` uncompressed records in `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8], count: i32) -> Self {
         Self { remaining: count, bytes, failed: false }

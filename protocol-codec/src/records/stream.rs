@@ -1,7 +1,7 @@
-//! Walking over the records of a batch without keeping them, whether compressed or not.
+//! Streams over the records of a compressed or uncompressed batch without keeping them.
 //!
-//! A record that lies within one window of output is read as a slice; one that straddles windows is read
-//! field by field, and its key, value and headers are skipped. Both ways check the same.
+//! A record within one output window is read as a slice. A record that spans windows is read field by field, skipping
+//! its key, value and headers. Both paths apply the same checks.
 
 use std::ops::ControlFlow;
 
@@ -14,13 +14,13 @@ use super::varint::{
     MAX_VARINT_LEN, MAX_VARLONG_LEN, VarintError, read_groups, read_varint, unzigzag32, unzigzag64,
 };
 
-/// Why the records of a batch could not be read.
+/// An error while reading the records of a batch.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum ReadError {
-    /// They could not be decompressed, or not within the limit.
+    /// Decompression failed or exceeded the limit.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// They are not well-formed.
+    /// The records are malformed.
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
     /// A record is larger than allowed.
@@ -33,7 +33,7 @@ pub enum ReadError {
     },
 }
 
-/// What may come out of a batch.
+/// Limits on the decompressed size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// Bytes of all records.
@@ -42,7 +42,7 @@ pub(super) struct Limits {
     pub(super) record: usize,
 }
 
-/// What is left of a record that went by.
+/// The fields of a record that remain available after it has been streamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordShape {
     pub(super) timestamp_delta: i64,
@@ -59,7 +59,7 @@ pub(super) struct Sizes {
     pub(super) trailing_bytes: usize,
 }
 
-/// Shows `count` records to `each` until it breaks; makes sure that nothing follows the last one.
+/// Passes `count` records to `each` until it breaks, and checks that nothing follows the last one.
 pub(super) fn walk<E: From<ReadError>>(
     payload: &[u8],
     kind: Compression,
@@ -137,7 +137,7 @@ fn straddling_record(input: &mut Decompressor<'_>, max: usize) -> Result<RecordS
     Ok(RecordShape { timestamp_delta, offset_delta, has_key })
 }
 
-/// The rest of a record, `left` bytes of the stream.
+/// The unread part of a record, which is the next `left` bytes of the stream.
 struct Body<'d, 'a> {
     input: &'d mut Decompressor<'a>,
     left: usize,
@@ -160,7 +160,7 @@ impl Body<'_, '_> {
         read_groups(MAX_VARLONG_LEN, || self.byte()).map(unzigzag64)
     }
 
-    /// Skips a field and says whether it is there.
+    /// Skips a field and returns whether it is non-null.
     fn skip_nullable(&mut self, field: &'static str) -> Result<bool, ReadError> {
         let length = self.varint()?;
         if length >= 0 {
@@ -171,7 +171,7 @@ impl Body<'_, '_> {
 
     fn skip_headers(&mut self) -> Result<(), ReadError> {
         let found = self.varint()?;
-        // A header takes two bytes at least, so the record bounds this loop.
+        // A header takes at least two bytes, so the record's size bounds this loop.
         let lie = MalformedRecord::HeaderCount { count: found, remaining: self.left };
         let count = usize::try_from(found).map_err(|_| lie)?;
         if count > self.left {

@@ -1,13 +1,13 @@
-//! What the broker checks of a batch that a client produces, before it is appended.
+//! Validation of a produced batch before it is appended.
 //!
-//! The checks and their order are Kafka's (`ProduceRequest`, `UnifiedLog` and `LogValidator` of 4.4), and what
-//! is accepted here is readable by the Java consumer. Kafka stores some batches that consumers cannot read completely.
-//! Those with wrong offset deltas or trailing bytes are repaired (`repair.rs`). Those whose compressed data is damaged,
-//! or whose record sizes do not add up, are rejected. Payloads that cannot be decompressed are `INVALID_RECORD`
-//! where Kafka says `UNKNOWN_SERVER_ERROR`.
+//! The checks and their order follow Kafka 4.4 (`ProduceRequest`, `UnifiedLog` and `LogValidator`), and the Java
+//! consumer can read every accepted batch. Kafka stores some batches that consumers cannot read completely. Those with
+//! wrong offset deltas or trailing bytes are repaired (`repair.rs`). Those with corrupt compressed data or inconsistent
+//! record sizes are rejected. A payload that cannot be decompressed gets `INVALID_RECORD`, where Kafka returns
+//! `UNKNOWN_SERVER_ERROR`.
 //!
-//! A well-formed batch costs no allocation: its records are looked at where they are, compressed ones through
-//! a fixed window.
+//! Validating a well-formed batch does not allocate. Records are read in place or, if compressed, through a fixed
+//! window.
 
 use std::fmt::Display;
 use std::ops::ControlFlow;
@@ -30,25 +30,25 @@ mod plain;
 mod recompress;
 mod repair;
 
-/// The smallest batch length of any format, which decides what Kafka takes for a batch at all.
+/// The smallest batch length in any message format. Kafka does not treat shorter data as a batch.
 const MIN_LENGTH_OF_ANY_MAGIC: i32 = 14;
 /// The first version of Produce that may carry zstd (KIP-110).
 const ZSTD_FROM_VERSION: i16 = 7;
 
-/// How far a compressed batch is looked into.
+/// How thoroughly compressed batches are validated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompressedCheck {
-    /// Every record, by decompressing.
+    /// Decompresses and checks every record.
     #[default]
     Records,
     /// The header and the checksum only (`barnabas.validate.compressed=header`).
     Header,
 }
 
-/// What a topic, and the request, ask of a batch.
+/// The topic configs and request properties that a produced batch is validated against.
 #[derive(Clone, Debug)]
 pub struct ProduceRules {
-    /// Version of the Produce request: zstd needs 7.
+    /// Version of the Produce request. zstd needs at least 7.
     pub produce_version: i16,
     /// `max.message.bytes`: bytes of a batch, header included.
     pub max_message_bytes: usize,
@@ -62,13 +62,12 @@ pub struct ProduceRules {
     pub compacted: bool,
     /// `max.decompressed.message.bytes`: bytes of one record of a compressed batch.
     pub max_record_bytes: usize,
-    /// Bytes that the records of one compressed batch may take. Kafka has no such limit; it is for callers that
-    /// do not have the time for more, and then check again elsewhere.
+    /// Limit on the decompressed size of one batch. Kafka has no such limit. It lets a latency-sensitive caller stop
+    /// early and repeat the validation elsewhere.
     pub decompressed_budget: usize,
-    /// How far compressed batches are looked into.
+    /// How thoroughly compressed batches are validated.
     pub compressed_check: CompressedCheck,
-    /// `compression.type` and the level that belongs to it, unless it is `producer`: the batch is compressed
-    /// again if its own compression is another.
+    /// `compression.type` and its level, or `None` for `producer`. A batch with another codec is recompressed.
     pub compression: Option<(Compression, Option<i32>)>,
 }
 
@@ -90,35 +89,35 @@ impl Default for ProduceRules {
     }
 }
 
-/// One record that was refused (KIP-467).
+/// A rejected record (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedRecord {
     /// Index of the record in its batch.
     pub batch_index: i32,
-    /// Why.
+    /// The reason for the rejection.
     pub reason: RefusedReason,
 }
 
-/// Why a record was refused.
+/// The reason why a record was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusedReason {
     /// It has no key, and the topic is compacted.
     NoKey,
     /// Its timestamp is too far from the broker's time.
     Timestamp {
-        /// The record's.
+        /// The record's timestamp.
         timestamp: i64,
-        /// The least that is taken.
+        /// The earliest accepted timestamp.
         earliest: i64,
-        /// The most that is taken.
+        /// The latest accepted timestamp.
         latest: i64,
     },
-    /// The producer said that the broker had set the time.
+    /// The producer set the timestamp type to `LogAppendTime`.
     AppendTime,
 }
 
 impl RefusedRecord {
-    /// Why, in Kafka's words for the producer.
+    /// Returns Kafka's error message for this record.
     #[must_use]
     pub fn message(&self, partition: &dyn Display) -> String {
         let index = self.batch_index;
@@ -139,13 +138,13 @@ impl RefusedRecord {
     }
 }
 
-/// Why a batch was refused. [`RecordError::code`] has Kafka's code.
+/// The reason why a produced batch was rejected. [`RecordError::code`] returns the error code.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum RecordError {
-    /// No whole batch is there.
+    /// The request has no complete batch.
     #[error("produce requests must have at least one record batch per partition")]
     NoBatch,
-    /// The bytes are not a batch, or not with this checksum.
+    /// The batch header is invalid or the CRC does not match.
     #[error(transparent)]
     Corrupt(BatchError),
     /// A batch of the formats before v2.
@@ -154,7 +153,7 @@ pub enum RecordError {
     /// More than one batch.
     #[error("produce requests are only allowed to contain exactly one record batch per partition")]
     ManyBatches,
-    /// A compression that does not exist, or not in this version.
+    /// The codec is unknown, or not allowed in this Produce version.
     #[error("{0}")]
     Compression(&'static str),
     /// The base offset is not 0.
@@ -170,7 +169,7 @@ pub enum RecordError {
         /// The limit.
         max: usize,
     },
-    /// Last offset delta and number of records do not fit each other or are not positive.
+    /// The record count is not positive, or does not match the last offset delta.
     #[error(
         "inconsistent batch offset range [0, {last_offset_delta}] and count of records {count}"
     )]
@@ -180,7 +179,7 @@ pub enum RecordError {
         /// The number of records of the header.
         count: i32,
     },
-    /// A control batch: only brokers write those.
+    /// A control batch, which only brokers may write.
     #[error("clients are not allowed to write control records")]
     Control,
     /// An idempotent batch without a sequence.
@@ -202,23 +201,23 @@ pub enum RecordError {
         /// Its offset delta.
         found: i32,
     },
-    /// The batch could not be compressed as the topic asks.
+    /// The batch could not be recompressed with the topic's `compression.type`.
     #[error("failed to recompress the batch with the topic's compression.type: {0}")]
     Recompress(String),
-    /// Single records were refused, and the batch with them.
+    /// Individual records were rejected, which rejects the whole batch.
     #[error("{total} records were rejected")]
     Refused {
-        /// Whether a timestamp is among the reasons, which decides the code.
+        /// Whether any record had an invalid timestamp, which determines the error code.
         timestamp: bool,
-        /// How many records were refused.
+        /// Number of rejected records.
         total: usize,
-        /// The first of them.
+        /// The first rejected records, up to a limit.
         records: Vec<RefusedRecord>,
     },
 }
 
 impl RecordError {
-    /// Kafka's error code for the partition of the response.
+    /// Returns the error code for the partition's response.
     #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
@@ -233,8 +232,8 @@ impl RecordError {
         }
     }
 
-    /// What Kafka tells the producer beside the code: only where single records are at fault, or where no batch
-    /// of any format begins.
+    /// Returns the error message for the response. As in Kafka, there is one only for rejected records and for data
+    /// that is not a batch in any format.
     #[must_use]
     pub fn message(&self, partition: &dyn Display) -> Option<String> {
         match self {
@@ -266,7 +265,7 @@ impl RecordError {
         }
     }
 
-    /// The records that the response names.
+    /// Returns the rejected records to list in the response.
     #[must_use]
     pub fn refused_records(&self) -> &[RefusedRecord] {
         match self {
@@ -276,13 +275,13 @@ impl RecordError {
     }
 }
 
-/// Checks what a Produce request holds for one partition: exactly one batch, which fits `rules`.
+/// Validates one partition's data in a Produce request, which must be exactly one batch that satisfies `rules`.
 ///
-/// The header of the result has the timestamps that Kafka would write: `now_ms` for topics with append time,
-/// otherwise the largest timestamp of the records, whatever the producer claimed.
+/// As in Kafka, the max timestamp of the result is `now_ms` for `LogAppendTime` topics. Otherwise it is the largest
+/// record timestamp, regardless of the producer's header.
 ///
 /// # Errors
-/// The reason why the batch is refused, with Kafka's code.
+/// The reason why the batch is rejected.
 pub fn validate_produce(
     records: &Bytes,
     rules: &ProduceRules,
@@ -311,7 +310,7 @@ pub fn validate_produce(
     }
 }
 
-/// What the walk over the records found.
+/// The result of scanning a batch's records.
 #[derive(Clone, Copy, Debug)]
 struct Found {
     max_timestamp: i64,
@@ -347,7 +346,7 @@ fn one_batch(records: &Bytes, rules: &ProduceRules) -> Result<Batch, RecordError
         Err(BatchError::InvalidLength { length }) if length >= MIN_LENGTH_OF_ANY_MAGIC => {
             Err(RecordError::ManyBatches)
         }
-        // As in Kafka, what is left of a batch that was cut is no batch; it is left out.
+        // As in Kafka, a trailing partial batch is ignored.
         Err(BatchError::Truncated { .. }) => Ok(batch),
         Err(error) => Err(RecordError::Corrupt(error)),
     }
@@ -390,7 +389,7 @@ fn check_records(
             plain::check(view, &mut check)?;
             Sizes::default()
         }
-        // A record without a key would break compaction, so compacted topics are looked into.
+        // A record without a key would break compaction, so compacted topics are always fully checked.
         (_, CompressedCheck::Header) if !rules.compacted => {
             check.header_only(header);
             Sizes::default()

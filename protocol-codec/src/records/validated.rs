@@ -1,19 +1,19 @@
 //! A batch that may be appended to a log.
 //!
-//! There are two ways to get one: [`validate_produce`](super::validate::validate_produce) for what clients
-//! send, and [`ValidatedBatch::internal`] for what this process built itself. The header may differ from the
-//! one that was received (append time, max timestamp); the records only do if they were repaired or
-//! recompressed. Otherwise they are written from the buffer in which they came: `[head, payload]`.
+//! [`validate_produce`](super::validate::validate_produce) creates one from client data, and
+//! [`ValidatedBatch::internal`] from a batch that this process built. The header may differ from the received one in
+//! its timestamps. The records differ only if they were repaired or recompressed. Otherwise they are written directly
+//! from the request buffer, as `[head, payload]`.
 
 use bytes::Bytes;
 
 use super::batch::{Batch, BatchView};
 use super::header::{BATCH_OVERHEAD, BatchError, BatchHeader, NO_TIMESTAMP, TimestampType};
 
-/// A batch whose bytes were checked.
+/// A record batch that has passed validation.
 #[derive(Clone, Debug)]
 pub struct ValidatedBatch {
-    // As it will be written, except for base offset and leader epoch, which the CRC does not cover.
+    // Final except for the base offset and leader epoch, which the CRC does not cover.
     header: BatchHeader,
     payload: Bytes,
     max_timestamp_delta: i32,
@@ -21,11 +21,10 @@ pub struct ValidatedBatch {
 }
 
 impl ValidatedBatch {
-    /// Takes a batch that this process built: header, size and checksum are compared, the records are
-    /// trusted.
+    /// Wraps a batch that this process built. The header, size and checksum are verified, and the records are trusted.
     ///
     /// # Errors
-    /// The bytes are not one whole batch.
+    /// The batch is truncated or corrupt.
     pub fn internal(bytes: &Bytes) -> Result<Self, BatchError> {
         let batch = Batch::read(bytes)?;
         batch.view().verify_checksum()?;
@@ -34,7 +33,7 @@ impl ValidatedBatch {
         Ok(Self::assemble(header, batch.payload(), header.last_offset_delta, 0))
     }
 
-    /// The caller has checked that `header` (but for its CRC, if it was changed) and `payload` belong together.
+    /// The caller guarantees that `header` matches `payload`, except possibly for the CRC of a changed header.
     pub(super) fn assemble(
         header: BatchHeader,
         payload: Bytes,
@@ -45,13 +44,13 @@ impl ValidatedBatch {
         Self { header, payload, max_timestamp_delta, decompressed_bytes }
     }
 
-    /// The header as it is going to be written; base offset and leader epoch are not assigned yet.
+    /// Returns the header. Its base offset and leader epoch are not assigned yet.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The first 61 bytes to write. The rest is [`payload`](Self::payload).
+    /// Returns the 61 header bytes to write before the [`payload`](Self::payload).
     #[must_use]
     pub fn head(&self, base_offset: i64, leader_epoch: i32) -> [u8; BATCH_OVERHEAD] {
         let assigned =
@@ -59,19 +58,19 @@ impl ValidatedBatch {
         assigned.to_bytes()
     }
 
-    /// What follows the header: the records, a slice of the buffer in which they came.
+    /// Returns the records that follow the header.
     #[must_use]
     pub const fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the whole batch in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.header.size()
     }
 
-    /// The append time in ms that the broker gave the batch, or -1 if its records keep their own.
+    /// Returns the log append time in ms, or -1 for `CreateTime`.
     #[must_use]
     pub fn log_append_time_ms(&self) -> i64 {
         match self.header.attributes.timestamp_type() {
@@ -80,20 +79,20 @@ impl ValidatedBatch {
         }
     }
 
-    /// Offset, relative to the base offset, of the first record with the max timestamp; of the last record
-    /// where the records were not looked at. Time indexes hold the batch's *last* offset instead, as Kafka's.
+    /// Returns the offset delta of the first record with the max timestamp, or of the last record if the records were
+    /// not read. As in Kafka, time indexes store the batch's *last* offset instead.
     #[must_use]
     pub const fn max_timestamp_delta(&self) -> i32 {
         self.max_timestamp_delta
     }
 
-    /// Bytes that the records took when they were decompressed for the check; 0 if they were not.
+    /// Returns the number of bytes that validation decompressed, or 0 if there were none.
     #[must_use]
     pub const fn decompressed_bytes(&self) -> usize {
         self.decompressed_bytes
     }
 
-    /// The batch as one buffer, with offset and epoch: a copy, for tests and the like.
+    /// Copies the batch into one buffer with this base offset and leader epoch. Mainly for tests.
     #[must_use]
     pub fn to_bytes(&self, base_offset: i64, leader_epoch: i32) -> Bytes {
         let mut bytes = Vec::with_capacity(self.size());

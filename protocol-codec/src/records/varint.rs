@@ -1,7 +1,7 @@
-//! Variable-length integers as records use them: base-128 groups, low group first, zig-zag for the sign.
+//! The variable-length integers of records: zig-zag encoded, in 7-bit groups with the lowest first.
 //!
-//! Bounds are Kafka's: at most 5 bytes for 32 bits and 10 bytes for 64 bits; a longer run is an error, and
-//! the bits of the last byte that do not fit are dropped.
+//! As in Kafka, a 32-bit integer takes at most 5 bytes and a 64-bit integer at most 10. A longer encoding is an error,
+//! and excess bits in the last byte are dropped.
 
 use thiserror::Error;
 
@@ -10,13 +10,13 @@ pub const MAX_VARINT_LEN: usize = 5;
 /// The longest 64-bit varint in bytes.
 pub const MAX_VARLONG_LEN: usize = 10;
 
-/// Why a variable-length integer could not be read.
+/// An error while reading a variable-length integer.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum VarintError {
     /// The input ends inside the integer.
     #[error("the input ends inside a variable-length integer")]
     Truncated,
-    /// The last byte that an integer of this width may have still asks for more.
+    /// The continuation bit is still set in the last allowed byte.
     #[error("a variable-length integer does not end after {0} bytes")]
     TooLong(usize),
 }
@@ -24,11 +24,11 @@ pub enum VarintError {
 /// Reads a zig-zag 32-bit integer and moves `input` past it.
 ///
 /// # Errors
-/// `Truncated` and `TooLong`; `input` is unchanged then.
+/// `Truncated` or `TooLong`. `input` is then unchanged.
 #[inline(always)]
 pub fn read_varint(input: &mut &[u8]) -> Result<i32, VarintError> {
     let raw = match *input {
-        // Lengths and deltas below 64, and lengths below 8192, are nearly all there is.
+        // Almost all values are deltas below 64 or lengths below 8192, which take one or two bytes.
         [first, rest @ ..] if *first < 0x80 => {
             *input = rest;
             u32::from(*first)
@@ -45,7 +45,7 @@ pub fn read_varint(input: &mut &[u8]) -> Result<i32, VarintError> {
 /// Reads a zig-zag 64-bit integer and moves `input` past it.
 ///
 /// # Errors
-/// `Truncated` and `TooLong`; `input` is unchanged then.
+/// `Truncated` or `TooLong`. `input` is then unchanged.
 #[inline(always)]
 pub fn read_varlong(input: &mut &[u8]) -> Result<i64, VarintError> {
     let raw = match *input {
@@ -65,7 +65,7 @@ fn from_slice(input: &mut &[u8], max_len: usize) -> Result<u64, VarintError> {
     Ok(raw)
 }
 
-/// Puts the groups together that `next` gives, at most `max_len`.
+/// Combines up to `max_len` 7-bit groups from `next`.
 #[inline]
 pub(super) fn read_groups<E: From<VarintError>>(
     max_len: usize,
@@ -102,13 +102,13 @@ pub fn write_varlong(out: &mut Vec<u8>, value: i64) {
     write_groups(out, zigzag64(value));
 }
 
-/// The bytes that [`write_varint`] takes for `value`.
+/// Returns the number of bytes that [`write_varint`] writes for `value`.
 #[must_use]
 pub fn varint_len(value: i32) -> usize {
     groups_len(u64::from(zigzag32(value)))
 }
 
-/// The bytes that [`write_varlong`] takes for `value`.
+/// Returns the number of bytes that [`write_varlong`] writes for `value`.
 #[must_use]
 pub fn varlong_len(value: i64) -> usize {
     groups_len(zigzag64(value))
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn known_encodings() {
-        // Figures from the protocol buffers specification of zig-zag.
+        // The values come from the zig-zag section of the Protocol Buffers specification.
         for (value, bytes) in [
             (0, vec![0x00]),
             (-1, vec![0x01]),

@@ -1,28 +1,27 @@
-//! What can go wrong between bytes and messages. A decode error means that the peer sent something
-//! that is not a message; an encode error means that this process built a message that its version
-//! cannot carry.
+//! Codec errors. A decode error means that the peer sent a malformed message. An encode error means that this process
+//! built a message that its version cannot represent.
 
 use thiserror::Error;
 
-/// Why bytes are not a message.
+/// An error while decoding a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// A value or a length reaches past the end of the frame.
+    /// A value or length extends past the end of the frame.
     #[error("expected {wanted} bytes, but only {remaining} remain")]
     Truncated {
-        /// Bytes that the value needs, or the least number that the announced elements need.
+        /// Bytes that the value needs, or the minimum for the declared number of elements.
         wanted: usize,
-        /// Bytes that are left in the frame.
+        /// Bytes that remain in the frame.
         remaining: usize,
     },
-    /// Null where the version has no null.
+    /// A field is null but not nullable in this version.
     #[error("unexpected null in a field that is not nullable in this version")]
     UnexpectedNull,
-    /// Kafka's limit for every string: 32,767 bytes.
+    /// A string exceeds Kafka's limit of 32,767 bytes.
     #[error("a string of {0} bytes exceeds the limit of 32767")]
     StringTooLong(usize),
-    /// A variable-length integer that does not end, or does not fit its type.
+    /// A varint is too long or overflows its type.
     #[error("a varint overflows its type")]
     VarintTooLong,
     /// The request holds more array elements than [`MAX_ELEMENTS`](super::MAX_ELEMENTS).
@@ -34,7 +33,7 @@ pub enum DecodeError {
     /// The arrays would take more memory than [`allocation_limit`](super::allocation_limit) allows.
     #[error("the message would take too much memory for its size")]
     TooMuchMemory,
-    /// Bytes after the end of the message.
+    /// Bytes remain after the end of the message.
     #[error("{0} bytes after the end of the message")]
     TrailingBytes(usize),
     /// A version outside the range of the message.
@@ -42,21 +41,21 @@ pub enum DecodeError {
     UnsupportedVersion {
         /// The message.
         name: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// An API key that Kafka 4.4 does not know or has no versions of.
+    /// The API key is unknown to Kafka 4.4 or was removed.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
     /// A record of an internal topic whose type Kafka 4.4 does not know.
     #[error("unknown record type {0}")]
     UnknownRecordType(i16),
-    /// A record of the metadata log in a layout that Kafka 4.4 does not know.
+    /// A metadata record has a frame version that Kafka 4.4 does not know.
     #[error("unknown frame version {0}")]
     FrameVersion(u32),
 }
 
-/// Why a message cannot be written.
+/// An error while encoding a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EncodeError {
@@ -65,26 +64,26 @@ pub enum EncodeError {
     UnsupportedVersion {
         /// The message.
         name: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A field that matters has a value, but the version has no such field.
+    /// A non-ignorable field has a non-default value, but does not exist in this version.
     #[error("field {field} does not exist in version {version} and is not its default")]
     NotInVersion {
         /// The field.
         field: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// Null in a field that has no null in this version.
+    /// A field is null but not nullable in this version.
     #[error("field {field} is null, which version {version} does not allow")]
     UnexpectedNull {
         /// The field.
         field: &'static str,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
-    /// Longer than its length field can say: strings 32,767 bytes, all else 2 GiB.
+    /// A value is too long for its length field: 32,767 bytes for strings and 2 GiB otherwise.
     #[error("{0} bytes or elements do not fit the length field")]
     TooLong(usize),
     /// The whole message is longer than [`Writer::with_limit`](super::Writer::with_limit) allows.

@@ -1,13 +1,12 @@
-//! Reads the primitive types out of one frame.
+//! Reads primitive types from one frame.
 //!
-//! Invariants, which hold for every input:
-//! * a length, count or tag size is compared with the bytes that remain before anything is
-//!   allocated or skipped;
-//! * strings, byte fields and records are slices of the frame; only a string that is not UTF-8 is
-//!   copied, with U+FFFD in place of what cannot be read;
-//! * the arrays of one message hold at most [`MAX_ELEMENTS`] elements together and take at most
-//!   [`allocation_limit`] bytes, even while an array grows;
-//! * nothing here panics.
+//! These invariants hold for every input:
+//! * Every length, count and tag size is checked against the remaining bytes before anything is allocated or skipped.
+//! * Strings, byte fields and records are slices of the frame. Only a string with invalid UTF-8 is copied, with U+FFFD
+//!   replacing the invalid sequences.
+//! * All arrays of a message together hold at most [`MAX_ELEMENTS`] elements and take at most [`allocation_limit`]
+//!   bytes, even while an array grows.
+//! * Nothing panics.
 
 mod arrays;
 mod tags;
@@ -20,25 +19,25 @@ use crate::{StrBytes, Uuid, string};
 
 pub use tags::Tag;
 
-/// Array elements that one message may hold in all its arrays together.
+/// Maximum total number of array elements in one message.
 pub const MAX_ELEMENTS: usize = 1_000_000;
-/// Tagged fields that one message may hold.
+/// Maximum number of tagged fields in one message.
 pub const MAX_TAGS: usize = 10_000;
-/// Elements that an array makes room for before it has read any; more come as they are read.
+/// Maximum initial capacity of an array. It grows further only as elements are read.
 pub const MAX_PREALLOCATED: usize = 1_000;
 /// Kafka's limit for every string, in bytes.
 pub const MAX_STRING_LENGTH: usize = i16::MAX as usize;
 
-// An array that grows holds its old and its new room at the same moment, at most twice what it ends
-// with. So arrays are charged half of what may be allocated.
+// A growing array briefly holds both its old and new buffer, at most twice its final size. The array budget is
+// therefore half of the allocation limit.
 const ARRAY_BYTES_PER_FRAME_BYTE: usize = 20;
 const ARRAY_BYTES_OF_ANY_FRAME: usize = 16 * 1024;
 const MAX_ARRAY_BYTES: usize = 60 * 1024 * 1024;
-// What the allocator and the shared counter take beside a copied string.
+// Allocator and reference count overhead of a copied string.
 const COPIED_STRING_OVERHEAD: usize = 64;
 
-/// The most bytes that decoding a frame of `frame_len` bytes allocates: 40 times the frame and
-/// a little, and never more than 120 MiB.
+/// Returns the maximum number of bytes that decoding a frame of `frame_len` bytes allocates: 40 times the frame plus 32
+/// KiB, and at most 120 MiB.
 #[must_use]
 pub fn allocation_limit(frame_len: usize) -> usize {
     array_limit(frame_len) * 2
@@ -51,7 +50,7 @@ fn array_limit(frame_len: usize) -> usize {
         .min(MAX_ARRAY_BYTES)
 }
 
-/// A position in one frame, and what its message may still allocate.
+/// A cursor over one frame, with the remaining decoding budgets of its message.
 #[derive(Debug, Clone)]
 pub struct Reader {
     rest: Bytes,
@@ -63,7 +62,7 @@ pub struct Reader {
     array_bytes_left: usize,
 }
 
-/// The methods that read one value of fixed size.
+/// Defines the methods that read a fixed-size value.
 macro_rules! fixed {
     ($($(#[$doc:meta])* $name:ident: $type:ty;)*) => {$(
         $(#[$doc])*
@@ -77,7 +76,7 @@ macro_rules! fixed {
 }
 
 impl Reader {
-    /// Starts at the beginning of a frame, which holds one message (and its header).
+    /// Creates a reader for a frame that holds one message and its header.
     #[must_use]
     pub fn new(frame: Bytes) -> Self {
         Self {
@@ -110,19 +109,19 @@ impl Reader {
         self.longest_string
     }
 
-    /// Bytes that have not been read.
+    /// Returns the number of unread bytes.
     #[must_use]
     pub fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// Bytes that have been read, for messages about errors.
+    /// Returns the number of bytes read, for error messages.
     #[must_use]
     pub fn position(&self) -> usize {
         self.frame_len - self.rest.len()
     }
 
-    /// Checks that the message filled its frame.
+    /// Checks that the whole frame was read.
     ///
     /// # Errors
     /// [`DecodeError::TrailingBytes`].
@@ -134,23 +133,23 @@ impl Reader {
     }
 
     fixed! {
-        /// A signed byte.
+        /// Reads a signed byte.
         i8: i8;
-        /// A signed 16-bit integer.
+        /// Reads a signed 16-bit integer.
         i16: i16;
-        /// A signed 32-bit integer.
+        /// Reads a signed 32-bit integer.
         i32: i32;
-        /// A signed 64-bit integer.
+        /// Reads a signed 64-bit integer.
         i64: i64;
-        /// An unsigned 16-bit integer.
+        /// Reads an unsigned 16-bit integer.
         u16: u16;
-        /// An unsigned 32-bit integer.
+        /// Reads an unsigned 32-bit integer.
         u32: u32;
-        /// A 64-bit floating point number.
+        /// Reads a 64-bit floating point number.
         f64: f64;
     }
 
-    /// A boolean: any byte but 0 is true, as in Kafka.
+    /// Reads a boolean. As in Kafka, any non-zero byte is true.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
@@ -158,7 +157,7 @@ impl Reader {
         self.i8().map(|byte| byte != 0)
     }
 
-    /// A UUID.
+    /// Reads a UUID.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
@@ -166,7 +165,7 @@ impl Reader {
         self.fixed().map(Uuid::from_bytes)
     }
 
-    /// An unsigned variable-length integer of at most 32 bits.
+    /// Reads an unsigned varint of at most 32 bits.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::VarintTooLong`].
@@ -176,18 +175,18 @@ impl Reader {
         Ok(value)
     }
 
-    /// A string that must not be null.
+    /// Reads a non-null string.
     ///
     /// # Errors
-    /// [`DecodeError`] of its length or content.
+    /// The string is null, truncated or too long.
     pub fn string(&mut self, flexible: bool) -> Result<StrBytes, DecodeError> {
         self.nullable_string(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// A string that may be null.
+    /// Reads a nullable string.
     ///
     /// # Errors
-    /// [`DecodeError`] of its length or content.
+    /// The string is truncated or too long.
     pub fn nullable_string(&mut self, flexible: bool) -> Result<Option<StrBytes>, DecodeError> {
         let length = if flexible { self.compact_length()? } else { length(i32::from(self.i16()?)) };
         let Some(length) = length else { return Ok(None) };
@@ -204,26 +203,25 @@ impl Reader {
         Ok(Some(text))
     }
 
-    /// A string that is not UTF-8 is a copy, and may be three times as long: it is paid for like
-    /// an array.
+    /// Copies a string with invalid UTF-8. The copy can be three times as long, so it is charged to the array budget.
     fn replaced_text(&mut self, length: usize) -> Result<StrBytes, DecodeError> {
         let text = string::decode_as_java(&self.rest.slice(..length));
         self.charge(text.len().saturating_add(COPIED_STRING_OVERHEAD))?;
         Ok(text.into())
     }
 
-    /// A byte field that must not be null.
+    /// Reads a non-null byte field.
     ///
     /// # Errors
-    /// [`DecodeError`] of its length.
+    /// The field is null or truncated.
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes, DecodeError> {
         self.nullable_bytes(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// A byte field that may be null.
+    /// Reads a nullable byte field.
     ///
     /// # Errors
-    /// [`DecodeError`] of its length.
+    /// The field is truncated.
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
         match self.length(flexible)? {
             None => Ok(None),
@@ -231,23 +229,23 @@ impl Reader {
         }
     }
 
-    /// Record batches that must not be null.
+    /// Reads non-null record batches.
     ///
     /// # Errors
-    /// [`DecodeError`] of their length.
+    /// The field is null or truncated.
     pub fn records(&mut self, flexible: bool) -> Result<Records, DecodeError> {
         self.bytes(flexible).map(Records::Memory)
     }
 
-    /// Record batches that may be null.
+    /// Reads nullable record batches.
     ///
     /// # Errors
-    /// [`DecodeError`] of their length.
+    /// The field is truncated.
     pub fn nullable_records(&mut self, flexible: bool) -> Result<Option<Records>, DecodeError> {
         Ok(self.nullable_bytes(flexible)?.map(Records::Memory))
     }
 
-    /// Whether a nullable struct is there.
+    /// Reads the presence marker of a nullable struct.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
@@ -255,10 +253,10 @@ impl Reader {
         self.i8().map(|byte| byte >= 0)
     }
 
-    /// Whether a nullable struct that is a tagged field is there.
+    /// Reads the presence marker of a nullable struct in a tagged field.
     ///
     /// # Errors
-    /// [`DecodeError`] of the varint.
+    /// The varint is invalid.
     pub fn is_tagged_present(&mut self) -> Result<bool, DecodeError> {
         self.unsigned_varint().map(|count| count != 0)
     }
@@ -281,7 +279,7 @@ impl Reader {
         if wanted <= remaining { Ok(()) } else { Err(DecodeError::Truncated { wanted, remaining }) }
     }
 
-    /// Takes what is about to be allocated out of the budget of the message.
+    /// Charges an upcoming allocation to the message's budget.
     fn charge(&mut self, bytes: usize) -> Result<(), DecodeError> {
         self.array_bytes_left =
             self.array_bytes_left.checked_sub(bytes).ok_or(DecodeError::TooMuchMemory)?;
@@ -298,7 +296,7 @@ impl Reader {
     }
 }
 
-/// A length on the wire: any negative one is null, as in Kafka.
+/// Converts a wire length. As in Kafka, any negative length means null.
 fn length(length: i32) -> Option<usize> {
     usize::try_from(length).ok()
 }

@@ -1,29 +1,29 @@
-//! The `records` field of Produce, Fetch and their kin: record batches, either here in memory or
-//! somewhere else, where only their length matters to the encoding.
+//! The `records` field of Produce, Fetch and similar messages. The batches are either in memory or stored externally,
+//! in which case encoding needs only their length.
 
 use bytes::Bytes;
 
 /// Record batches as a field of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Records {
-    /// The bytes themselves. A decoded message holds a slice of its frame.
+    /// The bytes are in memory. In a decoded message they are a slice of the frame.
     Memory(Bytes),
     /// Bytes that are not in memory, such as a region of a log segment.
     Elsewhere(Elsewhere),
 }
 
-/// A promise of `len` bytes that whoever sends the encoded message puts in by itself: the encoding
-/// notes where they belong as a [`Splice`](super::Splice).
+/// A placeholder for `len` bytes that the sender inserts itself. Encoding records their position as a
+/// [`Splice`](super::Splice).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Elsewhere {
-    /// How many bytes. They are written as the length of the field.
+    /// Number of bytes, which is encoded as the field's length.
     pub len: usize,
-    /// Which bytes: a number of the sender's own choice.
+    /// An identifier that the sender chooses for these bytes.
     pub slot: u32,
 }
 
 impl Records {
-    /// How many bytes the record batches have.
+    /// Returns the size of the record batches in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -32,13 +32,13 @@ impl Records {
         }
     }
 
-    /// Whether there is no batch at all.
+    /// Returns whether there are no batches.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes, if they are in memory. Those of a decoded message always are.
+    /// Returns the bytes if they are in memory, which is always the case for a decoded message.
     #[must_use]
     pub fn in_memory(&self) -> Option<&Bytes> {
         match self {

@@ -1,4 +1,4 @@
-//! Primitive types, there and back, and what is refused.
+//! Tests of round trips and invalid input for the primitive types.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -84,7 +84,7 @@ fn over_long_varints_are_refused() {
     let too_long = Err(DecodeError::VarintTooLong);
     assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0xff, 0]).unsigned_varint(), too_long);
     assert_eq!(reader(&[0x80, 0x80, 0x80, 0x80, 0x80, 0]).unsigned_varint(), too_long);
-    // The fifth byte has room for four bits.
+    // The fifth byte may use only four bits.
     assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0x10]).unsigned_varint(), too_long);
     let cut = Err(DecodeError::Truncated { wanted: 2, remaining: 1 });
     assert_eq!(reader(&[0xff]).unsigned_varint(), cut);

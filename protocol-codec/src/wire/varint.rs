@@ -1,12 +1,12 @@
-//! Variable-length integers: seven bits a byte, the lowest first, the highest bit set on all but
-//! the last byte. Signed ones are folded (zigzag): 0, -1, 1, -2, ...
+//! Variable-length integers: seven bits per byte, lowest first, with the high bit set on all but the last byte. Signed
+//! integers use zigzag encoding: 0, -1, 1, -2, ...
 //!
-//! An encoding that is longer than its type needs at most (5 bytes for 32 bits, 10 for 64), or
-//! whose last byte holds bits that do not fit, is an error.
+//! An encoding is an error if it exceeds the type's maximum length (5 bytes for 32 bits, 10 for 64) or overflows the
+//! type.
 
 use super::DecodeError;
 
-/// The value of an unsigned 32-bit varint at the start of `bytes`, and how many bytes it takes.
+/// Decodes an unsigned 32-bit varint at the start of `bytes`. Returns its value and length.
 ///
 /// # Errors
 /// [`DecodeError::Truncated`] at the end of `bytes`, [`DecodeError::VarintTooLong`].
@@ -31,7 +31,7 @@ fn read(bytes: &[u8], longest: usize) -> Result<(u64, usize), DecodeError> {
     }
 }
 
-/// An unsigned 32-bit varint in a buffer of five bytes, and how many of them count.
+/// Encodes an unsigned 32-bit varint. Returns a five-byte buffer and the length used.
 pub(crate) fn write_u32(mut value: u32) -> ([u8; 5], usize) {
     let mut bytes = [0; 5];
     let mut length = 0;

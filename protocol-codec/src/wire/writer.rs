@@ -1,15 +1,14 @@
-//! Writes the primitive types, and whole frames, into a buffer.
+//! Writes primitive types and whole frames into a buffer.
 //!
-//! Lengths that are not known beforehand are patched in afterwards, so there is no second pass over
-//! a message to find its size. Records that are [`Records::Elsewhere`] leave a [`Splice`] behind
-//! instead of bytes; every length around them counts them in.
+//! Lengths are patched in afterwards, so no second pass is needed to compute a message's size. [`Records::External`]
+//! leaves a [`Splice`] instead of bytes, and the enclosing lengths include its size.
 
 use bytes::{BufMut, BytesMut};
 
 use super::{EncodeError, Records, varint};
 use crate::Uuid;
 
-/// Writes one frame, or the bare bytes of one message.
+/// Writes one frame, or one message without framing.
 #[derive(Debug)]
 pub struct Writer {
     buf: BytesMut,
@@ -18,27 +17,27 @@ pub struct Writer {
     spliced: usize,
 }
 
-/// What a [`Writer`] wrote: the bytes in memory, and where others belong between them.
+/// The output of a [`Writer`]: bytes in memory, and the positions at which external bytes are inserted.
 #[derive(Debug, Default)]
 pub struct Encoded {
     /// The bytes in memory.
     pub buf: BytesMut,
-    /// Where bytes from elsewhere belong, in ascending order.
+    /// The insertion points, in ascending order.
     pub splices: Vec<Splice>,
 }
 
-/// A place in an [`Encoded`] where bytes belong that were not in memory.
+/// A position in an [`Encoded`] at which external bytes must be inserted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Splice {
-    /// They come before `buf[at]`.
+    /// The bytes go before `buf[at]`.
     pub at: usize,
-    /// How many they are.
+    /// Number of bytes.
     pub len: usize,
-    /// Which they are: the number that came with [`Elsewhere`](super::Elsewhere).
+    /// The `slot` of the [`ExternalRecords`](super::ExternalRecords).
     pub slot: u32,
 }
 
-/// The tagged fields of a struct, while they are written. See [`Writer::begin_tags`].
+/// The tagged fields of a struct that is being written. See [`Writer::begin_tags`].
 #[derive(Debug)]
 #[must_use]
 pub struct OpenTags {
@@ -46,7 +45,7 @@ pub struct OpenTags {
     count: u8,
 }
 
-/// A tagged field, while it is written. See [`Writer::begin_tag`].
+/// A tagged field that is being written. See [`Writer::begin_tag`].
 #[derive(Debug)]
 #[must_use]
 pub struct OpenTag {
@@ -54,13 +53,13 @@ pub struct OpenTag {
 }
 
 impl Encoded {
-    /// All bytes, those in memory and those that are not.
+    /// Returns the total size, including external bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.buf.len() + self.splices.iter().map(|splice| splice.len).sum::<usize>()
     }
 
-    /// Whether there is nothing at all.
+    /// Returns whether the total size is zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -68,30 +67,30 @@ impl Encoded {
 }
 
 impl Writer {
-    /// Appends to `buf`, which is usually empty and may come from a pool.
+    /// Creates a writer that appends to `buf`, which is usually empty and may come from a pool.
     #[must_use]
     pub fn new(buf: BytesMut) -> Self {
         Self { buf, limit: usize::MAX, splices: Vec::new(), spliced: 0 }
     }
 
-    /// Ends with an error soon after so many bytes are in memory.
+    /// Makes encoding fail soon after the in-memory bytes exceed `limit`.
     #[must_use]
     pub fn with_limit(self, limit: usize) -> Self {
         Self { limit, ..self }
     }
 
-    /// What has been written.
+    /// Returns the output.
     #[must_use]
     pub fn finish(self) -> Encoded {
         Encoded { buf: self.buf, splices: self.splices }
     }
 
-    /// Leaves room for the length of a frame; [`Writer::end_frame`] fills it in.
+    /// Reserves the length prefix of a frame, which [`Writer::end_frame`] fills in.
     pub fn begin_frame(&mut self) {
         self.buf.put_i32(0);
     }
 
-    /// Fills in the length of the frame that the whole buffer is.
+    /// Fills in the length prefix. The frame must span the whole buffer.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`].
@@ -104,58 +103,58 @@ impl Writer {
         Ok(())
     }
 
-    /// A signed byte.
+    /// Writes a signed byte.
     pub fn i8(&mut self, value: i8) {
         self.buf.put_i8(value);
     }
 
-    /// A signed 16-bit integer.
+    /// Writes a signed 16-bit integer.
     pub fn i16(&mut self, value: i16) {
         self.buf.put_i16(value);
     }
 
-    /// A signed 32-bit integer.
+    /// Writes a signed 32-bit integer.
     pub fn i32(&mut self, value: i32) {
         self.buf.put_i32(value);
     }
 
-    /// A signed 64-bit integer.
+    /// Writes a signed 64-bit integer.
     pub fn i64(&mut self, value: i64) {
         self.buf.put_i64(value);
     }
 
-    /// An unsigned 16-bit integer.
+    /// Writes an unsigned 16-bit integer.
     pub fn u16(&mut self, value: u16) {
         self.buf.put_u16(value);
     }
 
-    /// An unsigned 32-bit integer.
+    /// Writes an unsigned 32-bit integer.
     pub fn u32(&mut self, value: u32) {
         self.buf.put_u32(value);
     }
 
-    /// A 64-bit floating point number.
+    /// Writes a 64-bit floating point number.
     pub fn f64(&mut self, value: f64) {
         self.buf.put_f64(value);
     }
 
-    /// A boolean.
+    /// Writes a boolean.
     pub fn bool(&mut self, value: bool) {
         self.buf.put_u8(u8::from(value));
     }
 
-    /// A UUID.
+    /// Writes a UUID.
     pub fn uuid(&mut self, value: Uuid) {
         self.buf.put_slice(value.as_bytes());
     }
 
-    /// An unsigned variable-length integer.
+    /// Writes an unsigned varint.
     pub fn unsigned_varint(&mut self, value: u32) {
         let (bytes, length) = varint::write_u32(value);
         self.buf.put_slice(bytes.get(..length).unwrap_or_default());
     }
 
-    /// A string.
+    /// Writes a string.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 32,767 bytes.
@@ -171,7 +170,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A string or null.
+    /// Writes a nullable string.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 32,767 bytes.
@@ -188,7 +187,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A byte field.
+    /// Writes a byte field.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
@@ -198,7 +197,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A byte field or null.
+    /// Writes a nullable byte field.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
@@ -214,7 +213,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Record batches: their bytes, or a [`Splice`] in their place.
+    /// Writes record batches, or a [`Splice`] for external ones.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
@@ -231,7 +230,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Record batches or null.
+    /// Writes nullable record batches.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
@@ -247,7 +246,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The length of a byte field or the count of an array.
+    /// Writes the length of a byte field or the count of an array.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2^31 - 1.
@@ -262,12 +261,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Before each string and array: a message has no other way to grow large.
+    /// Called before each string and array, because only those can make a message large.
     fn check_limit(&self) -> Result<(), EncodeError> {
         if self.buf.len() > self.limit { Err(EncodeError::OverLimit(self.limit)) } else { Ok(()) }
     }
 
-    /// Null instead of a byte field or an array.
+    /// Writes a null byte field or array.
     pub fn null(&mut self, flexible: bool) {
         if flexible {
             self.unsigned_varint(0);
@@ -276,12 +275,12 @@ impl Writer {
         }
     }
 
-    /// Says whether a nullable struct follows.
+    /// Writes the presence marker of a nullable struct.
     pub fn presence(&mut self, present: bool) {
         self.i8(if present { 1 } else { -1 });
     }
 
-    /// Says whether a nullable struct that is a tagged field follows.
+    /// Writes the presence marker of a nullable struct in a tagged field.
     pub fn tagged_presence(&mut self, present: bool) {
         self.unsigned_varint(u32::from(present));
     }
@@ -301,7 +300,7 @@ impl Writer {
         OpenTag { at: self.buf.len() }
     }
 
-    /// Ends a tagged field: puts its size before its content.
+    /// Ends a tagged field by inserting its size before its content.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
@@ -325,7 +324,7 @@ impl Writer {
         }
     }
 
-    /// The tagged fields of a struct that has none.
+    /// Writes an empty set of tagged fields.
     pub fn no_tags(&mut self) {
         self.buf.put_u8(0);
     }

@@ -1,5 +1,5 @@
-//! An allocator that counts what each thread holds, to check what decoding allocates. The fuzz
-//! targets use this file too.
+//! An allocator that tracks each thread's live bytes, to check how much decoding allocates. The fuzz targets use this
+//! file too.
 
 #![allow(
     unsafe_code,
@@ -19,7 +19,7 @@ thread_local! {
 
 struct Counting;
 
-/// What `work` gives, and the most bytes that this thread held during it beyond what it held before.
+/// Runs `work` and returns its result with this thread's peak additional allocation in bytes.
 pub(crate) fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = HELD.get();
     PEAK.set(before);
@@ -28,7 +28,7 @@ pub(crate) fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
 }
 
 fn add(bytes: usize) {
-    // A thread that is ending has no counters any more, and needs none.
+    // The counters are unavailable, and unneeded, while a thread exits.
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes.cast_signed());
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(held.get())));
@@ -39,8 +39,8 @@ fn subtract(bytes: usize) {
     let _ = HELD.try_with(|held| held.set(held.get() - bytes.cast_signed()));
 }
 
-// SAFETY: every call is passed to the system's allocator unchanged, and its answer back; the
-// counters are plain cells of the thread, which do not allocate.
+// SAFETY: every call is forwarded to the system allocator unchanged. The counters are thread-local cells that do not
+// allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         add(layout.size());
@@ -61,7 +61,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // The old and the new room may exist at the same moment.
+        // The old and new allocations may exist at the same time.
         add(new_size);
         subtract(layout.size());
         // SAFETY: the caller keeps the contract.

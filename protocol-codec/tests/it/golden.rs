@@ -1,5 +1,5 @@
-//! Reads `tests/golden/messages.txt`, which `tests/java/Golden.java` of the workspace writes with
-//! Kafka's own classes, and decodes its lines with ours.
+//! Reads and decodes `tests/golden/messages.txt`, which the workspace's `tests/java/Golden.java` generates with Kafka's
+//! own classes.
 
 use std::fmt::{self, Debug};
 
@@ -19,12 +19,12 @@ pub(crate) struct Golden {
     pub(crate) name: &'static str,
     pub(crate) versions: Vec<i16>,
     pub(crate) filling: &'static str,
-    /// How many values in it are made from their path.
+    /// Number of values that are derived from their field path.
     pub(crate) leaves: usize,
     pub(crate) bytes: Bytes,
 }
 
-/// The versions of the headers around some versions of an API.
+/// The header versions for some versions of an API.
 pub(crate) struct Headers {
     pub(crate) key: ApiKey,
     pub(crate) versions: Vec<i16>,
@@ -39,7 +39,7 @@ pub(crate) trait Decoded: Debug {
 
 const TEXT: &str = include_str!("../golden/messages.txt");
 
-/// Every message of the file.
+/// Returns every message in the file.
 pub(crate) fn messages() -> impl Iterator<Item = Golden> {
     TEXT.lines().filter(|line| !line.starts_with("headers ")).map(|line| {
         let [kind, number, name, versions, filling, leaves, hex] = words(line);
@@ -55,7 +55,7 @@ pub(crate) fn messages() -> impl Iterator<Item = Golden> {
     })
 }
 
-/// Every line of the file about headers.
+/// Returns every header line in the file.
 pub(crate) fn headers() -> impl Iterator<Item = Headers> {
     TEXT.lines().filter(|line| line.starts_with("headers ")).map(|line| {
         let [_, key, name, versions, headers] = words(line);
@@ -84,7 +84,7 @@ fn hex_bytes(hex: &str) -> Bytes {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Types whose `encode` takes a writer.
+/// Implements `Decoded` for types whose `encode` takes a writer.
 macro_rules! decoded_by_writer {
     ($($type:ty),* $(,)?) => {$(
         impl Decoded for $type {
@@ -99,7 +99,7 @@ macro_rules! decoded_by_writer {
 
 decoded_by_writer!(AnyRequest, AnyResponse);
 
-/// The structures of `data`, by name.
+/// Defines decoding by name for the structures in `data`.
 macro_rules! structures {
     ($($name:ident)*) => {
         decoded_by_writer!($(data::$name),*);
@@ -123,7 +123,7 @@ structures! {
     SnapshotFooterRecord SnapshotHeaderRecord VotersRecord
 }
 
-/// The records of the internal topics.
+/// Defines decoding for the records of the internal topics.
 macro_rules! topics {
     ($($topic:ident)*) => {
         $(
@@ -160,7 +160,7 @@ macro_rules! topics {
 
 topics! { consumer_offsets transaction_state share_group_state }
 
-/// A record of the metadata log: its bytes say which version they are.
+/// A metadata log record, whose bytes include its version.
 struct Framed {
     record: MetadataRecord,
     version: i16,
@@ -179,7 +179,7 @@ impl Decoded for Framed {
 }
 
 impl Golden {
-    /// Decodes `bytes`, which need not be those of the line, to the last one.
+    /// Decodes all of `bytes` as this line's message type.
     pub(crate) fn decode(
         &self,
         version: i16,
@@ -201,7 +201,7 @@ impl Golden {
         Ok(decoded)
     }
 
-    /// The line, for messages of failed tests.
+    /// Describes the line, for failure messages.
     pub(crate) fn title(&self, version: i16) -> String {
         format!("{} {} version {version}, {}", self.name, self.kind, self.filling)
     }

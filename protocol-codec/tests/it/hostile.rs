@@ -1,9 +1,8 @@
-//! Bytes that are not messages: decoding them never panics and allocates no more than
-//! [`allocation_limit`] says. What is accepted all the same can be written, and read again as the
-//! same.
+//! Tests with malformed messages. Decoding must not panic or allocate more than [`allocation_limit`], and any input
+//! that is accepted must round-trip.
 //!
-//! Everything is made from the golden messages, so that the damage sits at any depth of any message.
-//! Seeds are fixed: a failure names its message and repeats.
+//! The inputs are derived from the golden messages, so corruption occurs at every depth of every message. Seeds are
+//! fixed, so failures are reproducible.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,10 +12,10 @@ use protocol_codec::wire::allocation_limit;
 use crate::allocations::peak_of;
 use crate::golden::{self, Golden};
 
-/// Mutants of each golden message in the smoke run.
+/// Number of mutants of each golden message.
 const MUTANTS: u64 = 100;
 
-/// Decodes `bytes` in place of a golden message. Returns whether they are one.
+/// Decodes `bytes` as the golden message's type, and returns whether that succeeded.
 fn decode(line: &Golden, version: i16, bytes: Vec<u8>) -> bool {
     let length = bytes.len();
     let bytes = Bytes::from(bytes);
@@ -71,7 +70,7 @@ fn bytes_after_the_end_are_an_error() {
 
 #[test]
 fn huge_lengths_at_every_position_are_harmless() {
-    // The largest length, plain and compact, goes everywhere; its relatives to some places.
+    // Try the largest plain and compact length at every position, and similar values at a sample of positions.
     let everywhere: [&[u8]; 2] = [&[0x7f, 0xff, 0xff, 0xff], &[0xff, 0xff, 0xff, 0xff, 0x07]];
     let relatives: [&[u8]; 3] = [&[0x80, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff]];
     let mut random = Random(4);
@@ -89,8 +88,7 @@ fn huge_lengths_at_every_position_are_harmless() {
     }
 }
 
-/// An array that announces as many elements as there are bytes, and bytes that make the smallest
-/// elements there are: what costs most memory for its size.
+/// The worst case for memory is an array with as many elements as bytes, each as small as possible.
 #[test]
 fn arrays_of_the_smallest_elements_stay_within_the_limit() {
     const FILLER: usize = 20_000;
@@ -123,7 +121,7 @@ fn mutants_are_harmless() {
     }
 }
 
-/// A message of one kind or version read as another.
+/// Decodes each message as another type or version.
 #[test]
 fn strangers_are_harmless() {
     let lines: Vec<_> = golden::messages().collect();

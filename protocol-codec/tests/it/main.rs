@@ -1,4 +1,4 @@
-//! The codec against what Kafka's own classes write, and against hostile bytes.
+//! Tests of the codec against the output of Kafka's own classes, and against hostile input.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 

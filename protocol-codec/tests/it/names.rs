@@ -1,8 +1,8 @@
-//! Every value stands in the field of its name. Equal bytes alone would not show two fields of the
-//! same type that have each other's name.
+//! Checks that every value is decoded into the field with the right name. Comparing bytes alone would miss two swapped
+//! fields of the same type.
 //!
-//! `Golden.java` makes each value from a hash of its path in the message. The derived `Debug` output
-//! of our message has the names and the values, so it is read here as a tree of fields.
+//! `Golden.java` derives each value from a hash of its field path. This test parses our message's `Debug` output as a
+//! tree of named fields.
 
 use protocol_codec::Uuid;
 
@@ -25,7 +25,7 @@ fn every_value_stands_in_the_field_of_its_name() {
     }
 }
 
-/// A position in `Debug` output, and how many values have been found where they belong.
+/// A parser of `Debug` output that counts the values found in the right field.
 struct Walk<'a> {
     rest: &'a str,
     found: usize,
@@ -47,7 +47,7 @@ impl<'a> Walk<'a> {
             match &self.rest[name.len()..] {
                 after if after.starts_with(" {") => self.fields(path, name),
                 after if after.starts_with('(') => {
-                    // The wrapper of an option, of records or of one kind of message.
+                    // An `Option`, `Records` or message enum wrapper.
                     self.rest = &after[1..];
                     self.value(path);
                     assert!(self.skip(")"), "{}", self.rest);
@@ -78,7 +78,7 @@ impl<'a> Walk<'a> {
         let (value, rest) = self.rest.split_at(closed);
         self.rest = rest;
         if value == "true" {
-            // A false one may not be there at all, and some are true where they are not there.
+            // A false value proves nothing, because the field may be absent. Some absent fields default to true.
             let defaults_to_true = DEFAULTS_TO_TRUE.iter().any(|name| path.ends_with(name));
             assert!(hash(path) & 1 == 1 || defaults_to_true, "{path} is {value}");
         } else if made_from(path).contains(&value.to_owned()) {
@@ -97,7 +97,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// What `Golden.java` puts at this path, for each type that it may have there.
+/// Returns the values that `Golden.java` would generate for this path, one for each possible type.
 fn made_from(path: &str) -> Vec<String> {
     let h = i64::from(hash(path));
     let sign = if h >> 31 == 1 { -1 } else { 1 };

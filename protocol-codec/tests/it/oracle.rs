@@ -1,4 +1,4 @@
-//! What Kafka's own classes write, we read to the last byte, and write again as the same bytes.
+//! Checks that the messages written by Kafka's own classes decode completely and re-encode to the same bytes.
 
 use std::collections::BTreeSet;
 

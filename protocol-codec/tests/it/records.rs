@@ -1,5 +1,5 @@
-//! Record batches: `tests/golden/records.txt` was written by Kafka's own classes
-//! (`tests/java/RecordBatches.java` of the workspace), and is read here record by record.
+//! Tests of record batches against `tests/golden/records.txt`, which the workspace's `tests/java/RecordBatches.java`
+//! generates with Kafka's own classes.
 
 use bytes::Bytes;
 use protocol_codec::records::control::EndTransactionMarker;
@@ -48,7 +48,7 @@ fn batches_of_kafka_are_read_record_by_record() {
 #[test]
 fn what_kafka_writes_is_valid() {
     for golden in golden().into_iter().filter(|golden| !is_control(golden.name)) {
-        // As a producer sends it: offset 0, its own timestamps.
+        // Reset the base offset to 0, as a producer sends it.
         let append_time = golden.name.starts_with("append-time");
         let bytes: Bytes = [[0; 8].as_slice(), &golden.bytes[8..]].concat().into();
         let rules = ProduceRules { timestamp_after_max_ms: i64::MAX, ..ProduceRules::default() };
@@ -85,7 +85,7 @@ fn the_builder_writes_kafkas_bytes() {
             builder.append(timestamp, record.key, record.value, &headers).unwrap();
         }
         let built = builder.build().unwrap();
-        // Other libraries compress to other bytes; what was compressed is the same.
+        // Compression libraries differ in their output, so compare the decompressed records.
         if kind == Compression::None {
             assert_eq!(built, golden.bytes, "{}", golden.name);
         } else {

@@ -1,4 +1,4 @@
-//! What the examples measure on: a log of the real file system.
+//! Creates a log on the real file system for the examples.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use storage::log::sync_queue::SyncQueue;
 use storage::log::{LogContext, OpenFiles};
 use storage::{Committed, Log, LogConfig, LogDir, TopicPartition};
 
-/// A new log of its own topic in `dir`.
+/// Creates a log for a new topic `name` in `dir`.
 pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
     let context = LogContext {
         open_files: OpenFiles::default(),

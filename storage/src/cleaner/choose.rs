@@ -1,53 +1,52 @@
-//! Which part of a log may be cleaned, how dirty it is, and which log is the dirtiest.
+//! Computes the cleanable range and dirty ratio of a log, and selects the dirtiest log.
 //!
-//! A log is a clean part, then a dirty one that may be cleaned, then one that may not: the active
-//! segment, what is not stable yet (open transactions, the high watermark), what is younger than
-//! `min.compaction.lag.ms`, and, beyond Kafka, what is not on the disk yet (see
-//! [`LogFacts::recovery_point`]).
+//! A log has a clean part, a cleanable dirty part and an uncleanable part. The last covers the active segment, records
+//! beyond the last stable offset, records younger than `min.compaction.lag.ms` and, unlike in Kafka, records that are
+//! not yet durable (see [`LogFacts::recovery_point`]).
 
 use crate::log::cleaning::{LogFacts, SegmentFacts};
 
-/// Why the checkpoint of a log does not hold.
+/// The reason why a log's checkpointed first dirty offset is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InvalidCheckpoint {
     BeforeStart,
     BeyondEnd,
 }
 
-/// The part of a log that may be cleaned.
+/// The range of a log that may be compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Cleanable {
     pub(crate) first_dirty_offset: i64,
-    /// Base offset of a segment.
+    /// Always the base offset of a segment.
     pub(crate) first_uncleanable_offset: i64,
     pub(crate) invalid_checkpoint: Option<InvalidCheckpoint>,
     pub(crate) clean_bytes: u64,
     pub(crate) cleanable_bytes: u64,
-    /// For how long `max.compaction.lag.ms` has been exceeded.
+    /// The time by which `max.compaction.lag.ms` has been exceeded.
     pub(crate) delay_ms: i64,
 }
 
 impl Cleanable {
-    /// Share of the bytes that may be cleaned.
+    /// Returns the dirty ratio: cleanable bytes as a fraction of clean and cleanable bytes.
     pub(crate) fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// Whether the log is worth it, or has to be cleaned.
+    /// Returns whether the log is dirty enough, or has exceeded `max.compaction.lag.ms`.
     pub(crate) fn is_due(&self, min_ratio: f64) -> bool {
         self.ratio() > min_ratio || self.delay_ms > 0 && self.cleanable_bytes > 0
     }
 }
 
-/// The part of the log that may be cleaned at `now_ms`.
+/// Returns the cleanable range of a log at `now_ms`.
 pub(crate) fn cleanable(facts: &LogFacts, now_ms: i64) -> Cleanable {
     let start = facts.log_start_offset;
     let checkpoint = facts.checkpoint.unwrap_or(start);
     let (first_dirty_offset, invalid_checkpoint) = if checkpoint < start {
         (start, Some(InvalidCheckpoint::BeforeStart))
     } else if checkpoint > facts.log_end_offset {
-        // Damage at the end was cut off, perhaps. All of the log may be dirty.
+        // A corrupt tail may have been truncated. Treat the whole log as dirty.
         (start, Some(InvalidCheckpoint::BeyondEnd))
     } else {
         (checkpoint, None)
@@ -67,7 +66,7 @@ pub(crate) fn cleanable(facts: &LogFacts, now_ms: i64) -> Cleanable {
     }
 }
 
-/// The dirtiest of the logs that are due, by its place in the row.
+/// Returns the index of the dirtiest log that is due.
 pub(crate) fn dirtiest(logs: &[(Cleanable, f64)]) -> Option<usize> {
     let due = logs.iter().enumerate().filter(|(_, (log, min_ratio))| log.is_due(*min_ratio));
     due.max_by(|(_, (a, _)), (_, (b, _))| a.ratio().total_cmp(&b.ratio())).map(|(at, _)| at)
@@ -97,7 +96,7 @@ fn active_base(facts: &LogFacts) -> i64 {
     facts.segments.last().map_or(0, |active| active.base_offset)
 }
 
-/// Base offset of the inactive segment that holds `offset`, else of the active one.
+/// Returns the base offset of the inactive segment that holds `offset`, or else of the active segment.
 fn segment_of(facts: &LogFacts, offset: i64) -> i64 {
     inactive_from(facts, offset).first().map_or(active_base(facts), |segment| segment.base_offset)
 }
@@ -107,7 +106,7 @@ fn inactive_from(facts: &LogFacts, offset: i64) -> &[SegmentFacts] {
     if offset > active { &[] } else { between(facts, offset, active) }
 }
 
-/// The segments with offsets from `from` on that begin before `to`.
+/// Returns the segments that overlap the offsets `from..to`.
 fn between(facts: &LogFacts, from: i64, to: i64) -> &[SegmentFacts] {
     if from >= to {
         return &[];
@@ -121,7 +120,7 @@ fn between(facts: &LogFacts, from: i64, to: i64) -> &[SegmentFacts] {
 mod tests {
     use super::*;
 
-    /// Segments of 100 bytes at 0, 10, 20, 30; the last is active; the log ends at 35.
+    /// Returns a log that ends at 35, with 100-byte segments at 0, 10, 20 and 30. The last is active.
     fn facts() -> LogFacts {
         let segment = |base_offset: i64| SegmentFacts {
             base_offset,
@@ -191,7 +190,7 @@ mod tests {
         assert_eq!((old(1000, None).delay_ms, old(999, None).delay_ms), (0, 1));
         assert_eq!(old(970, Some(20)).delay_ms, 10);
         assert!(old(970, Some(20)).is_due(0.9) && !old(980, Some(20)).is_due(0.9));
-        // There is nothing that could be cleaned.
+        // Nothing is cleanable.
         let none = LogFacts { recovery_point: 0, max_compaction_lag_ms: 1, ..facts() };
         assert!(!cleanable(&none, 2000).is_due(0.0));
     }

@@ -1,8 +1,8 @@
-//! Cleaning one log: map the keys of the dirty part, then write every segment up to its end anew.
+//! Compacts one log: builds the offset map of the dirty range, then rewrites every segment up to its end.
 //!
-//! The row of segments is taken once, at the beginning. Each group of segments is written to one
-//! new segment and put into the log's row before the next one is begun, so that the space which a
-//! cleaning takes is that of one segment, and what was done counts even if the rest fails.
+//! The list of segments is captured once at the start. Each group of segments is rewritten into one segment and swapped
+//! in before the next group starts. Compaction thus needs space for only one segment, and keeps its progress if a later
+//! group fails.
 
 use std::collections::HashMap;
 use std::io;
@@ -28,16 +28,16 @@ use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::{Segment, SegmentError};
 
-/// Buffers of a cleaner are at least this large, whatever the settings say.
+/// Minimum size of the cleaner's buffers, regardless of the config.
 const BUFFER_BYTES_MIN: usize = 4096;
 
-/// Why a log was not cleaned, or not to the end.
+/// The reason why compaction of a log did not finish.
 #[derive(Debug, Error)]
 pub(crate) enum CleanError {
-    /// The log was truncated, deleted or shortened, or the cleaner is to stop: nothing is wrong.
+    /// The log was truncated or deleted, lost segments to retention, or the cleaner is stopping. This is not a fault.
     #[error("compaction was aborted")]
     Aborted,
-    /// The disk has no room for the new segment: later, perhaps.
+    /// The disk has no space for the new segment. Compaction is retried later.
     #[error("there is no space for a new segment of up to {needed} bytes")]
     NoSpace { needed: u64 },
     /// The log directory is offline now.
@@ -59,27 +59,27 @@ impl From<ReplaceError> for CleanError {
     }
 }
 
-/// What a cleaner lends to the cleaning of a log.
+/// The memory limits of one cleaner thread.
 #[derive(Debug)]
 pub(crate) struct Limits {
-    /// Memory for the map of keys.
+    /// Size of the offset map in bytes.
     pub(crate) map_bytes: u64,
     pub(crate) load_factor: f64,
-    /// Bytes that are read and written at once.
+    /// Size of each read and write in bytes.
     pub(crate) buffer_bytes: usize,
 }
 
-/// Called with the bytes that were read or written: may wait, and says whether to go on.
+/// Called with the number of bytes read or written. It may block, and returns whether to continue.
 pub(crate) type Pace<'a> = dyn Fn(u64) -> bool + 'a;
 
-/// Called once before files are replaced: makes sure that the checkpointed recovery point is not
-/// behind the offset. Says whether it is there.
+/// Called once before files are replaced, to checkpoint a recovery point at or after the offset. Returns whether that
+/// succeeded.
 pub(crate) type BeforeReplacing<'a> = dyn Fn(i64) -> bool + 'a;
 
-/// What was done.
+/// Statistics of one compaction run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleanedStats {
-    /// The dirty part that was cleaned.
+    /// The start of the dirty range that was cleaned.
     pub first_dirty_offset: i64,
     pub end_offset: i64,
     pub map_bytes_read: u64,
@@ -92,7 +92,7 @@ pub struct CleanedStats {
     pub buffer_utilization: f64,
 }
 
-/// The cleaning of one log.
+/// One compaction run of one log.
 pub(crate) struct Cleaning<'a> {
     pub(crate) log: &'a Arc<Log>,
     pub(crate) range: Cleanable,
@@ -102,15 +102,15 @@ pub(crate) struct Cleaning<'a> {
     pub(crate) before_replacing: &'a BeforeReplacing<'a>,
 }
 
-/// What all segments of a cleaning share.
+/// State that is shared across the segments of a compaction run.
 pub(super) struct Work {
     pub(super) config: Arc<LogConfig>,
-    /// The segments that are cleaned, and the one behind them.
+    /// The segments to clean, followed by the next one.
     pub(super) row: Vec<Arc<Segment>>,
     pub(super) map: OffsetMap,
     pub(super) last_records: HashMap<i64, LastRecord>,
     pub(super) transactions: CleanedTransactions,
-    /// By the base offsets of the segments.
+    /// Keyed by segment base offset.
     pub(super) plain: HashMap<i64, Plain>,
     pub(super) filter: Filter,
     pub(super) buffer: Vec<u8>,
@@ -119,14 +119,13 @@ pub(super) struct Work {
 }
 
 impl Cleaning<'_> {
-    /// Cleans the log. What was cleaned before an error stays cleaned.
+    /// Compacts the log. Segments that were replaced before an error stay replaced.
     pub(crate) fn run(&self) -> Result<CleanedStats, CleanError> {
         self.clean()
             .map_err(|error| if self.has_lost_files(&error) { CleanError::Aborted } else { error })
     }
 
-    /// Whether a file is missing because retention, a truncation or the deletion of the partition
-    /// has taken it away.
+    /// Returns whether the error occurred because retention, truncation or partition deletion removed a file.
     fn has_lost_files(&self, error: &CleanError) -> bool {
         let missing = match error {
             CleanError::Segment(SegmentError::Io { path, source }) => {
@@ -161,11 +160,11 @@ impl Cleaning<'_> {
         self.map_keys(&mut work, &segments, &dirty)?;
         work.stats.end_offset = work.map.latest_offset() + 1;
         work.stats.buffer_utilization = work.map.utilization();
-        // The transactions are met once more, from the beginning of the log.
+        // The second pass sees the transactions again from the start of the log.
         work.transactions = CleanedTransactions::default();
         let first = segments.first().map_or(0, |first| first.base_offset());
         let end = segments.partition_point(|s| s.base_offset() < work.stats.end_offset);
-        // Also of those behind the end in the last segment: its transaction index is made anew.
+        // Include the rest of the last segment, because its transaction index is rebuilt.
         let bound = segments.get(end).map_or(dirty.end, |next| next.base_offset());
         work.transactions.add_aborted(self.log.aborted_transactions(first, bound)?);
 
@@ -210,11 +209,11 @@ impl Cleaning<'_> {
     }
 }
 
-/// Most bytes that the records of a batch may decompress to for it to be looked into: they are held in memory.
-/// A larger one stays as it is, and so does every tombstone behind it. That takes more room than it could.
+/// Largest decompressed batch that the cleaner inspects, because it is held in memory. A larger batch is kept
+/// unchanged, and so is every later tombstone, which only costs disk space.
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
-/// A file that has lost its name is missing, or is not opened any more.
+/// Returns whether the error means that the file was renamed or removed.
 fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle)
 }

@@ -1,16 +1,16 @@
-//! Which records of a batch survive, and the batch that is made of them.
+//! Filters the records of one batch during compaction and rewrites the batch.
 //!
-//! A record survives if it is the last one of its key in the part that was mapped, or lies behind
-//! it; a tombstone until the batch's delete horizon has passed (KIP-534): the first cleaning that
-//! meets one writes the horizon into the batch, in the place of its base timestamp. Behind a batch
-//! that is too large to be looked into, tombstones stay; while a replica is not in sync, they and the
-//! markers of transactions do: it may lack them, and lead one day with what they had ended. Offsets,
-//! sequences, producer, leader epoch and compression of a batch stay as they are, so what is left
-//! of a batch has its old first and last offset. A batch from which everything went is dropped,
-//! except that the last batch of a producer that is still remembered stays as a header: a restart
-//! learns the producer's sequence from it. A batch of which everything stays is not touched at all.
+//! A record is retained if it is the latest for its key in the mapped range, or lies after that range. A tombstone is
+//! retained until the batch's delete horizon passes (KIP-534); the first cleaning that sees it stores the horizon in
+//! the base timestamp. Tombstones after a batch that is too large to decompress are retained. While a replica is
+//! outside the ISR, tombstones and transaction markers are retained too: it may lack them and later become leader with
+//! the records that they deleted or aborted.
 //!
-//! Bytes are Kafka's, but for compressed records, where they depend on the compressor.
+//! A rewritten batch keeps its offset range, sequences, producer, leader epoch and compression. An emptied batch is
+//! dropped, except that the last batch of an active producer remains as a header, so that a restart recovers the
+//! sequence. A fully retained batch is not rewritten.
+//!
+//! The output matches Kafka's byte for byte, except for compressed records, which depend on the compressor.
 
 use std::collections::HashMap;
 
@@ -34,22 +34,22 @@ use crate::segment::index::txn::AbortedTxn;
 /// Control records are tiny, and never compressed by Kafka.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
 
-/// What decides over all batches of a cleaning.
+/// The inputs that are the same for all batches of a cleaning.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules<'a> {
     pub(crate) map: &'a OffsetMap,
     pub(crate) last_records: &'a HashMap<i64, LastRecord>,
     pub(crate) high_watermark: i64,
-    /// Every replica has what this one has, up to the high watermark.
+    /// All replicas are in the ISR, so they have every record below the high watermark.
     pub(crate) replicas_in_sync: bool,
     pub(crate) delete_retention_ms: i64,
     pub(crate) now_ms: i64,
-    /// Most bytes that the records of one batch may decompress to.
+    /// Maximum decompressed size of the records of one batch.
     pub(crate) decompressed_bytes_max: usize,
 }
 
 impl Rules<'_> {
-    /// Whether a batch stays even without records.
+    /// Returns whether the batch must be retained even if it has no records.
     fn retains_empty(&self, header: &BatchHeader) -> bool {
         let is_last = self.last_records.get(&header.producer_id).is_some_and(|last| {
             last.last_data_offset.map_or_else(
@@ -60,21 +60,21 @@ impl Rules<'_> {
         header.has_producer_id() && is_last || header.next_offset() == self.high_watermark
     }
 
-    /// Whether the tombstones of a batch, or its marker, have been there for long enough.
+    /// Returns whether the tombstones or the marker of the batch may be deleted.
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
         let has_passed =
             header.attributes.has_delete_horizon() && header.base_timestamp <= self.now_ms;
         has_passed && self.replicas_in_sync
     }
 
-    /// Whether every record of a batch of data was put into the map, and was overtaken there.
+    /// Returns whether every record of a data batch was mapped and is superseded by a later record.
     pub(crate) fn are_overtaken(&self, header: &BatchHeader) -> bool {
         !header.attributes.is_control()
             && self.map.has_overtaken(header.base_offset, header.last_offset())
     }
 }
 
-/// Why a batch cannot be cleaned: the partition cannot.
+/// An error that makes a batch, and therefore its partition, uncleanable.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub(crate) enum FilterError {
     #[error(transparent)]
@@ -93,30 +93,30 @@ impl From<VarintError> for FilterError {
     }
 }
 
-/// What is left of a batch.
+/// The part of a batch that survives filtering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Left {
     #[default]
     Nothing,
-    /// All of it, byte by byte. Nothing was written.
+    /// The batch is unchanged. Nothing was written to the output.
     Whole,
-    /// A batch of this header, which was written.
+    /// A rewritten batch with this header was written to the output.
     New(BatchHeader),
 }
 
-/// What was done with a batch.
+/// The result of filtering one batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filtered {
     pub(crate) left: Left,
     pub(crate) records_read: u64,
     pub(crate) records_kept: u64,
-    /// Records without a key, which have no business in a compacted log. They are dropped.
+    /// Number of records without a key. They are invalid in a compacted log and are dropped.
     pub(crate) keyless: u64,
-    /// An aborted transaction of which something is left.
+    /// An aborted transaction that belongs in the transaction index of the cleaned segment.
     pub(crate) aborted: Option<AbortedTxn>,
 }
 
-/// A record that survives, in the bytes of its batch's records.
+/// A retained record and its byte range within the batch's records.
 #[derive(Clone, Copy, Debug)]
 struct Kept {
     start: usize,
@@ -124,41 +124,39 @@ struct Kept {
     timestamp: i64,
     offset: i64,
     is_tombstone: bool,
-    /// Of its key, until the map was asked.
+    /// The key hash, if the record still has to be looked up in the offset map.
     unasked: Option<[u64; 2]>,
 }
 
-/// What is known of a record before the map is searched.
+/// The decision for a record before any offset map lookup.
 enum Fate {
     Goes,
     Stays,
-    /// As the map says of this hash.
+    /// Depends on the offset map's entry for this key hash.
     InMap([u64; 2]),
 }
 
-/// What happens to a batch before its records are looked at.
+/// The decision for a batch as a whole, made before its records are read.
 struct BatchVerdict {
-    /// None of the records stays.
     discard_records: bool,
-    /// The batch stays even without records.
+    /// Retain the header even if no record is retained.
     retain_empty: bool,
-    /// A marker of a transaction of which nothing is left.
+    /// The batch is a marker whose transaction has no data left.
     marker_may_go: bool,
 }
 
-/// Filters the batches of one cleaning, from the beginning of the log on; keeps its buffers from one
-/// to the next.
+/// Filters the batches of one cleaning in log order, reusing its buffers.
 #[derive(Debug, Default)]
 pub(crate) struct Filter {
-    /// A batch stayed because it is too large to be looked into. It may hold any key, so no tombstone
-    /// behind it may go: the key would be back.
+    /// An earlier batch was too large to inspect and was retained. It may contain any key, so deleting a later
+    /// tombstone could resurrect that key.
     has_passed_over: bool,
     kept: Vec<Kept>,
     plain: Vec<u8>,
 }
 
 impl Filter {
-    /// Appends to `out` what is left of `batch`, unless that is all of it.
+    /// Filters `batch` and appends the result to `out`, unless the batch is unchanged.
     pub(crate) fn filter(
         &mut self,
         batch: &BatchView<'_>,
@@ -193,7 +191,7 @@ impl Filter {
             done.left = Left::Whole;
             return Ok(done);
         }
-        // A retention beyond all times keeps tombstones for ever.
+        // If the horizon overflows, tombstones are retained forever.
         let new_horizon = rules.now_ms.checked_add(rules.delete_retention_ms);
         let horizon = if had_horizon {
             Some(header.base_timestamp)
@@ -204,7 +202,7 @@ impl Filter {
         Ok(done)
     }
 
-    /// The same for a batch of data whose records are all overtaken, by its header.
+    /// Like `filter`, for a data batch whose records are all superseded. Needs only the header.
     pub(crate) fn filter_overtaken(
         header: &BatchHeader,
         rules: &Rules<'_>,
@@ -218,7 +216,7 @@ impl Filter {
         Filtered { left, records_read, ..Filtered::default() }
     }
 
-    /// Notes which records stay. Returns whether a tombstone is among them.
+    /// Collects the records to retain. Returns whether they include a tombstone.
     fn choose(
         &mut self,
         header: &BatchHeader,
@@ -261,7 +259,7 @@ impl Filter {
         Ok(self.kept.iter().any(|record| record.is_tombstone))
     }
 
-    /// Drops the records that are not the last ones of their keys.
+    /// Drops the records that are not the latest for their key.
     fn ask(&mut self, map: &OffsetMap) {
         map.bring_near(self.kept.iter().filter_map(|record| record.unasked));
         self.kept.retain(|record| {
@@ -270,7 +268,7 @@ impl Filter {
         });
     }
 
-    /// Writes the batch of the records that were kept.
+    /// Writes a batch of the retained records.
     fn rewrite(
         &mut self,
         header: &BatchHeader,
@@ -280,7 +278,7 @@ impl Filter {
     ) -> Result<BatchHeader, FilterError> {
         let first = self.kept.first().map_or(NO_TIMESTAMP, |record| record.timestamp);
         let base_timestamp = horizon.unwrap_or(first);
-        // What the batch header checks on its own is known to be right: the records were read.
+        // The compression type is valid, because the records have already been decoded.
         let compression = header.attributes.compression().unwrap_or_default();
         let start = out.len();
         out.extend_from_slice(&[0; BATCH_OVERHEAD]);
@@ -323,7 +321,7 @@ pub(super) fn bounded_records<'a>(
     batch.plain_records(limit)
 }
 
-/// Decides over the batch as a whole, and takes it over into the transactions.
+/// Decides the retention of the whole batch and updates the transaction state.
 fn judge(
     batch: &BatchView<'_>,
     rules: &Rules<'_>,
@@ -344,13 +342,13 @@ fn judge(
     Ok(BatchVerdict { discard_records, retain_empty, marker_may_go })
 }
 
-/// The kind of a control batch; `None` if it has no record any more.
+/// Returns the type of a control batch, or `None` if the batch is empty.
 pub(crate) fn control_kind(
     batch: &BatchView<'_>,
 ) -> Result<Option<ControlRecordType>, FilterError> {
     let records = batch.plain_records(CONTROL_BYTES_MAX)?;
     let Some(record) = records.iter().next() else { return Ok(None) };
-    // A key that cannot be read is of a kind that is not known here.
+    // An unreadable key counts as an unknown control type.
     Ok(Some(control_type(&record?).unwrap_or(ControlRecordType::Unknown(-1))))
 }
 
@@ -375,7 +373,7 @@ fn fate(
     }
 }
 
-/// Writes records with other timestamp deltas; nothing else in them depends on the batch.
+/// Writes the records with new timestamp deltas, the only field that depends on the rewritten header.
 fn write_records(
     kept: &[Kept],
     records: &[u8],
@@ -390,7 +388,7 @@ fn write_records(
         let delta = record.timestamp.wrapping_sub(base_timestamp);
         let len = 1 + varlong_len(delta) + body.len();
         write_varint(out, i32::try_from(len).map_err(|_| FilterError::TooLarge)?);
-        // Attributes of records mean nothing; Kafka writes zeros.
+        // Record attributes are unused; Kafka writes zero.
         out.push(0);
         write_varlong(out, delta);
         out.extend_from_slice(body);
@@ -398,7 +396,7 @@ fn write_records(
     Ok(())
 }
 
-/// Leaves the header alone, which may be all that there was.
+/// Reduces a batch to its header. Returns `Whole` if it already was just that header.
 fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Left {
     let start = out.len();
     let new = write_empty(header, out);
@@ -409,7 +407,7 @@ fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Left {
     Left::New(new)
 }
 
-/// Writes the header alone.
+/// Writes an empty batch.
 fn write_empty(header: &BatchHeader, out: &mut Vec<u8>) -> BatchHeader {
     let kept = header.attributes;
     let attributes = Attributes::default()
@@ -424,7 +422,7 @@ fn write_empty(header: &BatchHeader, out: &mut Vec<u8>) -> BatchHeader {
     finish(empty, start, out).unwrap_or(empty)
 }
 
-/// Fills in length and checksum, and puts the header in front of the records at `start`.
+/// Sets the length and checksum, and writes the header at `start`, in front of the records.
 fn finish(mut header: BatchHeader, start: usize, out: &mut [u8]) -> Option<BatchHeader> {
     let (head, payload) = out.get_mut(start..)?.split_first_chunk_mut::<BATCH_OVERHEAD>()?;
     let length = BATCH_OVERHEAD - LOG_OVERHEAD + payload.len();

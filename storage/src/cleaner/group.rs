@@ -1,9 +1,9 @@
-//! Which segments become one: neighbours that fit together, so that segments that were cleaned
-//! often do not get ever smaller.
+//! Groups adjacent segments that fit into one cleaned segment, so that repeated cleaning does not leave ever smaller
+//! segments.
 
 use std::ops::Range;
 
-/// What has to be known of a segment.
+/// The base offset and file sizes of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentSizes {
     pub(crate) base_offset: i64,
@@ -21,12 +21,12 @@ pub(crate) struct GroupLimits {
     pub(crate) end_offset: i64,
 }
 
-/// The groups, in order, as ranges of `segments`. Each has one segment at least.
+/// Returns the groups in order, as non-empty index ranges of `segments`.
 pub(crate) fn group(segments: &[SegmentSizes], limits: GroupLimits) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut sum = None::<SegmentSizes>;
     for (at, next) in segments.iter().enumerate() {
-        // What it ends at is not looked up: the next one begins behind it.
+        // The next segment's base offset is an upper bound for the end offset, which saves a lookup.
         let end = segments.get(at + 1).map_or(limits.end_offset, |after| after.base_offset);
         let joined = sum.and_then(|sum| join(&sum, next, end, limits));
         match (joined, groups.last_mut()) {
@@ -43,7 +43,7 @@ pub(crate) fn group(segments: &[SegmentSizes], limits: GroupLimits) -> Vec<Range
     groups
 }
 
-/// The sum of a group and one more segment that ends before `end`, if they fit into one.
+/// Returns the combined sizes of `group` and `next`, which ends before `end`, if they fit into one segment.
 fn join(
     group: &SegmentSizes,
     next: &SegmentSizes,
@@ -106,7 +106,7 @@ mod tests {
         };
         assert_eq!(ends_at(far + 1).len(), 1);
         assert_eq!(ends_at(far + 2), [0..1, 1..2]);
-        // An empty segment has no offsets that would have to fit.
+        // An empty segment has no offsets to index.
         let row = [segment(0, 1), segment(far + 5, 0)];
         let limits = GroupLimits { log_bytes: 9, index_bytes: 99, end_offset: far + 9 };
         assert_eq!(group(&row, limits).len(), 1);

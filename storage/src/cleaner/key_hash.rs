@@ -1,20 +1,19 @@
-//! The 128 bits by which the cleaner knows a key: SipHash-1-3 with random keys.
+//! The 128-bit key hash of the offset map: SipHash-1-3 with random keys.
 //!
-//! It is what the standard library hashes with, with its wide end: nobody who may write to a topic
-//! can choose two keys that are taken for one, and two that fall together by chance are not to be
-//! expected in any log. One walk over the key gives both halves.
+//! This is the standard library's hash function with its 128-bit output. Producers cannot craft colliding keys, and
+//! accidental collisions are negligible. One pass over the key yields both halves.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 use siphasher::sip128::SipHasher13;
 
-/// Hashes for one map.
+/// The hasher of one offset map.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyHasher(SipHasher13);
 
 impl KeyHasher {
     pub(crate) fn random() -> Self {
-        // The standard library's own source of chance.
+        // Use the standard library's source of randomness.
         let chance = |_: u8| RandomState::new().build_hasher().finish();
         let [first, second] = [0, 1].map(chance);
         Self(SipHasher13::new_with_keys(first, second))

@@ -1,4 +1,4 @@
-//! The first walk of a cleaning: puts the keys of the dirty part into the map.
+//! The first pass of a cleaning: builds the offset map from the dirty range.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use super::offset_map::OffsetMap;
 use super::reader::{BatchReader, Step};
 use crate::segment::Segment;
 
-/// A segment that was mapped whole and has nothing but keys with values: what is the newest record
-/// of its key stays, whatever batch it is in.
+/// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
+/// exactly if it is the latest for its key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plain {
     records: u64,
     end_offset: i64,
-    /// A batch of a producer may have to stay although its records go.
+    /// A producer's batch may have to be retained even if all its records are dropped.
     has_producers: bool,
 }
 
 impl Cleaning<'_> {
-    /// Puts the keys of the dirty part into the map, as far as it has room.
+    /// Adds the keys of the dirty range to the offset map until it is full.
     pub(super) fn map_keys(
         &self,
         work: &mut Work,
@@ -50,7 +50,7 @@ impl Cleaning<'_> {
         Ok(())
     }
 
-    /// Ends early when the map is full.
+    /// Maps one segment, stopping early if the map fills up.
     fn map_segment(
         &self,
         work: &mut Work,
@@ -95,7 +95,7 @@ impl Cleaning<'_> {
         Ok(is_plain.then_some(plain))
     }
 
-    /// Whether it need not be read again to know that everything stays.
+    /// Returns whether the map proves that the whole segment is retained, so that it need not be read again.
     pub(super) fn is_known_to_stay(&self, work: &mut Work, segment: &Segment) -> bool {
         let Some(plain) = work.plain.get(&segment.base_offset()).copied() else { return false };
         let stays = work.has_newest(segment, &plain, plain.records);
@@ -106,11 +106,11 @@ impl Cleaning<'_> {
         stays
     }
 
-    /// Whether it need not be read again to know that nothing stays.
+    /// Returns whether the map proves that the whole segment is discarded, so that it need not be read again.
     pub(super) fn is_known_to_go(&self, work: &mut Work, segment: &Segment) -> bool {
         let Some(plain) = work.plain.get(&segment.base_offset()).copied() else { return false };
-        // Nor is it the last segment: the last record of all that were mapped is the newest of its
-        // key. So the batch that ends at the high watermark, which stays, is not in it.
+        // This cannot be the last segment, because the last mapped record is always the latest for its key. So it does
+        // not contain the batch that ends at the high watermark, which must be retained.
         let goes = !plain.has_producers && work.has_newest(segment, &plain, 0);
         if goes {
             work.note_read_before(segment, &plain);
@@ -144,7 +144,7 @@ fn map_records(
             None => map.pass_over(),
         }
         if offset > header.last_offset() {
-            // Some clients count from 1. What the map says of a batch by its offsets would miss this record.
+            // Some clients number records from 1. A check by the batch's offset range would miss this record.
             map.pass_over();
         }
     }
@@ -156,7 +156,7 @@ impl Work {
         self.map.are_newest(&(segment.base_offset()..plain.end_offset), count)
     }
 
-    /// It was read for the map.
+    /// Counts a segment that only the first pass had to read.
     fn note_read_before(&mut self, segment: &Segment, plain: &Plain) {
         self.stats.bytes_read += segment.size();
         self.stats.records_read += plain.records;

@@ -1,15 +1,14 @@
-//! Which offsets of the mapped part hold the newest record of their key, a bit for each.
+//! A bitmap of the mapped offsets that hold the latest record of their key.
 //!
-//! It is filled with the map and spares the second walk over the log all that the first one has
-//! found out: no key of that part is looked up again, and a batch of which nothing stays need not
-//! be read, nor a segment of which everything does. Records without a key are in no map: a part
-//! that has one is not vouched for.
+//! It is built together with the offset map and saves work in the second pass: mapped keys need no lookup, and fully
+//! superseded batches and fully retained segments need not be read. Records without a key are not mapped, so the bitmap
+//! is discarded if the range contains one.
 
 use std::ops::Range;
 
 const WORD_BITS: u64 = u64::BITS as u64;
 
-/// The newest records of a range of offsets.
+/// One bit per offset of a range, set if that record is the latest for its key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Newest {
     range: Range<i64>,
@@ -17,7 +16,7 @@ pub(crate) struct Newest {
 }
 
 impl Newest {
-    /// Knows nothing: no offset lies in it.
+    /// Returns a bitmap that covers no offsets.
     pub(crate) fn none() -> Self {
         Self::default()
     }
@@ -28,12 +27,12 @@ impl Newest {
         Self { range, words: vec![0; words] }
     }
 
-    /// Bytes that the bits of a range take.
+    /// Returns the size in bytes of a bitmap for `range`.
     pub(crate) fn bytes_of(range: &Range<i64>) -> u64 {
         range.end.saturating_sub(range.start).max(0).unsigned_abs().div_ceil(WORD_BITS) * 8
     }
 
-    /// Whether the record at `offset` is the newest of its key; None if that is not known here.
+    /// Returns whether the record at `offset` is the latest for its key, or `None` if the offset is not covered.
     pub(crate) fn contains(&self, offset: i64) -> Option<bool> {
         let (word, bit) = self.place(offset)?;
         self.words.get(word).map(|word| word & bit != 0)
@@ -45,14 +44,14 @@ impl Newest {
         *word = if is_newest { *word | bit } else { *word & !bit };
     }
 
-    /// Whether all of these offsets are known, and none of them holds a newest record.
+    /// Returns whether `first..=last` is covered and has no bit set.
     pub(crate) fn has_none_of(&self, first: i64, last: i64) -> bool {
-        // A batch has few offsets; a lie about them must not be walked through.
+        // Check the bounds first, so that a corrupt header cannot cause a huge loop.
         let is_known = first <= last && self.range.contains(&first) && self.range.contains(&last);
         is_known && (first..=last).all(|offset| self.contains(offset) == Some(false))
     }
 
-    /// How many of these offsets hold a newest record; None if that is not known of all of them.
+    /// Counts the bits set in `offsets`. Returns `None` unless the whole range is covered.
     pub(crate) fn count(&self, offsets: &Range<i64>) -> Option<u64> {
         let is_known = offsets.start >= self.range.start && offsets.end <= self.range.end;
         let count =

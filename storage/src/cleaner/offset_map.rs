@@ -1,13 +1,12 @@
-//! Which offset of the dirty part of a log each key was written at last.
+//! The cleaner's offset map: the latest offset of each key in the dirty range.
 //!
-//! A key is known by 128 bits (see `key_hash.rs`). An entry takes 24 bytes, as in Kafka, so that
-//! the same `log.cleaner.dedupe.buffer.size` holds as many keys.
+//! Keys are stored as 128-bit hashes (see `key_hash.rs`). An entry takes 24 bytes, as in Kafka, so the same
+//! `log.cleaner.dedupe.buffer.size` holds the same number of keys.
 //!
-//! The table is far larger than a processor's caches, and each key has its own place in it: what a
-//! search costs is the wait for memory. Records are therefore put in by groups, whose places are
-//! all asked for before the first is needed, so that the waits go on at the same time.
+//! The table is far larger than the CPU caches, so cache misses dominate the cost of a lookup. Records are therefore
+//! inserted in groups whose slots are prefetched, which overlaps the misses.
 //!
-//! Invariants: memory never exceeds what was allowed; keys are never removed; offsets rise.
+//! Invariants: memory use stays within the limit, keys are never removed, and offsets increase.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -15,22 +14,22 @@ use std::ops::Range;
 use super::key_hash::KeyHasher;
 use super::newest::Newest;
 
-/// Bytes of one entry.
+/// Size of one entry.
 const ENTRY_BYTES: u64 = 24;
-/// Records that are put in at once. A processor waits for about a dozen places at a time.
+/// Number of records inserted together. A CPU overlaps about a dozen cache misses.
 const GROUP: usize = 32;
 
-/// One place of the table: the key's 128 bits, and its offset plus one; 0 is an empty place.
+/// The 128-bit key hash and the offset plus one. An offset field of 0 marks an empty slot.
 type Slot = [u64; 3];
 
-/// What is still to be put in.
+/// A buffered update of the map.
 #[derive(Clone, Copy, Debug)]
 enum Waiting {
     Key {
         hash: [u64; 2],
         offset: i64,
     },
-    /// All records up to an offset have come.
+    /// All records up to this offset have been added.
     Reached(i64),
 }
 
@@ -38,7 +37,7 @@ enum Waiting {
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
-    /// Places that the allowed memory would have.
+    /// Number of slots that fit into the memory limit.
     slots_allowed: u64,
     keys: usize,
     keys_max: u64,
@@ -50,16 +49,16 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// An empty map of at most `memory_bytes`, of which at most the share `load_factor` gets used.
-    /// `keys_expected` is the most that can come: a map for few is small.
+    /// Creates an empty map of at most `memory_bytes`, filled at most to `load_factor`. `keys_expected` is an upper
+    /// bound on the number of keys, which keeps the map small for small logs.
     pub(crate) fn new(memory_bytes: u64, load_factor: f64, keys_expected: u64) -> Self {
         let slots_allowed = memory_bytes / ENTRY_BYTES;
         let keys_max = (slots_allowed as f64 * load_factor) as u64;
-        // A third of the places stays free where that costs nothing: fewer are then searched.
+        // Keep a third of the slots free if memory allows, to shorten the probe sequences.
         let wanted = keys_expected.saturating_add(keys_expected / 2).saturating_add(16);
         let slots = usize::try_from(wanted.min(slots_allowed)).unwrap_or(usize::MAX);
         Self {
-            // Zeroed pages are only taken from the system when they are first written.
+            // The OS allocates zeroed pages only when they are first written.
             slots: vec![[0; 3]; slots],
             slots_allowed,
             keys: 0,
@@ -72,11 +71,11 @@ impl OffsetMap {
         }
     }
 
-    /// A map for the records of a range of offsets, each of which will be put in, in order.
+    /// Creates a map for the records in `range`, all of which must be inserted in order.
     pub(crate) fn of_range(memory_bytes: u64, load_factor: f64, range: &Range<i64>) -> Self {
         let offsets = range.end.saturating_sub(range.start).max(0).unsigned_abs();
         let mut map = Self::new(memory_bytes, load_factor, offsets);
-        // The bits take of what the load factor leaves free, and no place that a key could have.
+        // The bitmap uses only memory that the load factor leaves free, so it never reduces the key capacity.
         let bytes = Newest::bytes_of(range);
         let left = memory_bytes.saturating_sub(bytes) / ENTRY_BYTES;
         if bytes <= memory_bytes && left > map.keys_max {
@@ -87,23 +86,23 @@ impl OffsetMap {
         map
     }
 
-    /// Whether a record came for which there was no room. None of those after it is in the map.
+    /// Returns whether a record did not fit. That record and all later ones are not in the map.
     pub(crate) fn has_overflowed(&self) -> bool {
         self.has_overflowed
     }
 
-    /// Notes that `key` was written at `offset`. It may wait for others to be put in with.
+    /// Records that `key` was written at `offset`. The insert may be buffered until `flush`.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) {
         let hash = self.hasher.hash(key);
         self.wait(Waiting::Key { hash, offset });
     }
 
-    /// Notes that all records up to `offset` have come.
+    /// Records that all records up to `offset` have been added.
     pub(crate) fn set_latest_offset(&mut self, offset: i64) {
         self.wait(Waiting::Reached(offset));
     }
 
-    /// A record without a key was met, of which the map knows nothing.
+    /// Discards the bitmap. Called for a record that it cannot represent, such as one without a key.
     pub(crate) fn pass_over(&mut self) {
         self.newest = Newest::none();
     }
@@ -115,7 +114,7 @@ impl OffsetMap {
         }
     }
 
-    /// Puts in all that waits.
+    /// Applies all buffered updates.
     pub(crate) fn settle(&mut self) {
         let waiting = std::mem::take(&mut self.waiting);
         self.bring_near(waiting.iter().filter_map(|waiting| match waiting {
@@ -136,9 +135,9 @@ impl OffsetMap {
         self.waiting.clear();
     }
 
-    /// Whether no further record may be put in, whatever its key.
+    /// Returns whether the map accepts no more records, even for existing keys.
     fn is_full(&self) -> bool {
-        // One place stays empty, so that every search ends.
+        // One slot stays empty so that every probe terminates.
         self.keys as u64 >= self.keys_max || self.keys + 1 >= self.slots.len()
     }
 
@@ -148,7 +147,7 @@ impl OffsetMap {
         let before = std::mem::replace(slot, [hash[0], hash[1], offset.unsigned_abs() + 1]);
         self.keys += usize::from(before[2] == 0);
         if offset <= self.latest_offset {
-            // Offsets that do not rise are no use for it.
+            // The bitmap requires increasing offsets.
             self.newest = Newest::none();
         }
         if let Some(before) = before[2].checked_sub(1) {
@@ -158,7 +157,7 @@ impl OffsetMap {
         self.latest_offset = offset;
     }
 
-    /// Has the memory brought near in which these keys will be searched.
+    /// Loads the home slots of these hashes into the CPU cache.
     pub(crate) fn bring_near(&self, hashes: impl Iterator<Item = [u64; 2]>) {
         let mut seen = 0;
         for hash in hashes {
@@ -171,50 +170,50 @@ impl OffsetMap {
         self.hasher.hash(key)
     }
 
-    /// The last offset of a key in the dirty part, by its hash.
+    /// Returns the latest offset of the key with this hash.
     pub(crate) fn get(&self, hash: [u64; 2]) -> Option<i64> {
         let slot = self.slots.get(self.place(hash))?;
         slot[2].checked_sub(1).map(|offset| offset as i64)
     }
 
-    /// Whether the record at `offset` is the newest of its key; None where only a search can tell.
+    /// Returns whether the record at `offset` is the latest for its key, or `None` if that needs a lookup.
     pub(crate) fn is_newest(&self, offset: i64) -> Option<bool> {
         self.newest.contains(offset)
     }
 
-    /// Whether all records at these offsets were put in, and none of them is the newest of its key.
+    /// Returns whether all records in `first..=last` were mapped and none is the latest for its key.
     pub(crate) fn has_overtaken(&self, first: i64, last: i64) -> bool {
         last <= self.latest_offset && self.newest.has_none_of(first, last)
     }
 
-    /// Whether the newest records of these offsets are known, and are so many.
+    /// Returns whether `offsets` is fully mapped and exactly `count` of its records are the latest for their key.
     pub(crate) fn are_newest(&self, offsets: &Range<i64>, count: u64) -> bool {
         offsets.end <= self.latest_offset.saturating_add(1)
             && self.newest.count(offsets) == Some(count)
     }
 
-    /// All records up to this offset have been put in.
+    /// Returns the offset up to which all records have been mapped.
     pub(crate) fn latest_offset(&self) -> i64 {
         self.latest_offset
     }
 
-    /// Share of the allowed memory that is in use.
+    /// Returns the fraction of the memory limit that is in use.
     pub(crate) fn utilization(&self) -> f64 {
         self.keys as f64 / self.slots_allowed.max(1) as f64
     }
 
-    /// Whether the allowed memory holds so little that no log could ever be cleaned.
+    /// Returns whether the memory limit is too small to clean any log.
     pub(crate) fn is_useless(memory_bytes: u64, load_factor: f64) -> bool {
         (memory_bytes / ENTRY_BYTES) as f64 * load_factor <= 1.0
     }
 
-    /// Where the search for a key begins.
+    /// Returns the slot at which probing starts.
     fn home(&self, [high, _]: [u64; 2]) -> usize {
-        // The high bits choose the place: cheaper than a division, and for any number of places.
+        // Multiply and shift is cheaper than a division and works for any table size.
         ((u128::from(high) * self.slots.len() as u128) >> 64) as usize
     }
 
-    /// Where the key is, or the empty place where it belongs.
+    /// Returns the slot that holds the key, or the empty slot for it.
     fn place(&self, hash: [u64; 2]) -> usize {
         let [high, low] = hash;
         let count = self.slots.len();
@@ -243,7 +242,7 @@ mod tests {
 
     #[test]
     fn the_last_offset_of_each_key_is_found_even_in_a_crowded_table() {
-        // 1000 places, of which 950 are used: nearly all keys are moved away from their own.
+        // 950 of 1000 slots are used, so nearly all keys collide.
         let mut map = OffsetMap::new(1000 * ENTRY_BYTES, 0.95, 10_000);
         let mut model = HashMap::new();
         for offset in 0..5000_i64 {
@@ -278,7 +277,7 @@ mod tests {
         map.settle();
         assert!(!map.has_overflowed());
         assert_eq!(map.latest_offset(), 7, "the batch had offsets without records");
-        // The next record is one too many, whatever its key; what follows does not count.
+        // The next record overflows the map even though its key exists. Later updates are ignored.
         map.put(&[0], 8);
         map.set_latest_offset(9);
         map.settle();
@@ -304,7 +303,7 @@ mod tests {
     fn the_bits_say_what_a_search_says() {
         let mut map = OffsetMap::of_range(1 << 20, 0.9, &(100..2100));
         let key = |offset: i64| (offset * offset * 31 % 257).to_be_bytes();
-        // Every tenth offset has no record any more.
+        // Every tenth offset has been compacted away.
         let offsets = || (100..2000).filter(|offset| offset % 10 > 0);
         for offset in offsets() {
             map.put(&key(offset), offset);
@@ -339,7 +338,7 @@ mod tests {
         falling.put(b"b", 4);
         falling.settle();
         assert_eq!(falling.is_newest(5), None);
-        // All memory is the keys'.
+        // The keys need all of the memory.
         let full = OffsetMap::of_range(24_000, 1.0, &(0..1000));
         assert_eq!((full.is_newest(5), full.slots.len()), (None, 1000));
         let far = OffsetMap::of_range(24_000, 0.9, &(0..1_000_000));

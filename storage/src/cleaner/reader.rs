@@ -1,4 +1,4 @@
-//! Reading the batches of a segment one after another, in large pieces.
+//! Reads the batches of a segment sequentially, in large chunks.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use protocol_codec::records::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView
 use crate::fs::{File, Fs, read_at_most};
 use crate::segment::{Segment, SegmentError};
 
-/// Not to read so many bytes is worth a read of its own for the next header: a call costs as much
-/// as the copy of some ten thousand bytes.
+/// Minimum number of skipped bytes that justifies a separate read of the next header. A system call costs as much as
+/// copying some tens of kilobytes.
 const SKIPPED_BYTES_MIN: usize = 64 << 10;
 
-/// Batches from a position of a segment up to an end, their checksums compared.
+/// Reads batches from a position to the end of a segment and verifies their checksums.
 #[derive(Debug)]
 pub(crate) struct BatchReader<'a> {
     segment: &'a Segment,
@@ -19,19 +19,19 @@ pub(crate) struct BatchReader<'a> {
     buffer: &'a mut Vec<u8>,
     /// Bytes of `buffer` that were read from the file.
     filled: usize,
-    /// Where in `buffer` the next batch begins: behind what is filled, if it was skipped to.
+    /// Index of the next batch in `buffer`. Exceeds `filled` after skipping past the buffered data.
     start: usize,
-    /// Where in the file `buffer` begins.
+    /// File position of the start of `buffer`.
     position: u64,
     end: u64,
     next_offset: i64,
 }
 
-/// What [`BatchReader::next`] needs before it can go on.
+/// The result of [`BatchReader::next`].
 pub(crate) enum Step<'b> {
-    /// A batch, and where in the file it begins.
+    /// A batch and its file position.
     Batch(BatchView<'b>, u64),
-    /// The header of a batch whose bytes are not wanted.
+    /// The header and file position of a skipped batch.
     Skipped(BatchHeader, u64),
     /// This many bytes were read from the file.
     Read(usize),
@@ -39,7 +39,7 @@ pub(crate) enum Step<'b> {
 }
 
 impl<'a> BatchReader<'a> {
-    /// `buffer` decides how much is read at once; it grows for a larger batch.
+    /// The length of `buffer` is the read size. It grows to fit a larger batch.
     pub(crate) fn new(
         fs: &dyn Fs,
         segment: &'a Segment,
@@ -58,13 +58,12 @@ impl<'a> BatchReader<'a> {
         })
     }
 
-    /// The next batch, or the news that the disk was read.
+    /// Returns the next batch, or `Read` after refilling the buffer.
     pub(crate) fn next(&mut self) -> Result<Step<'_>, SegmentError> {
         self.next_unless(&|_| false)
     }
 
-    /// The same, without reading a batch that `skip` does not want, of which only the header's
-    /// form is checked.
+    /// Like `next`, but does not read batches that match `skip`. Only their header is validated.
     pub(crate) fn next_unless(
         &mut self,
         skip: &dyn Fn(&BatchHeader) -> bool,
@@ -101,16 +100,16 @@ impl<'a> BatchReader<'a> {
         let bytes = self.buffer.get(self.start..self.start + size).unwrap_or_default();
         let corrupt = |error| self.segment.corrupt(at, error);
         let batch = BatchView::read(bytes).map_err(corrupt)?;
-        // A batch that is written anew gets a new checksum: damage must not be signed with it.
+        // A rewritten batch gets a new checksum, which would hide existing corruption.
         batch.verify_checksum().map_err(corrupt)?;
         self.next_offset = offset_after(self.segment, at, batch.header(), self.next_offset)?;
         self.start += size;
         Ok(batch)
     }
 
-    /// Moves what is left to the front and fills the rest of the buffer.
+    /// Moves the unread bytes to the front and fills the rest of the buffer.
     fn fill(&mut self, needed: usize) -> Result<usize, SegmentError> {
-        // Behind a batch that was not wanted only the next header is read: that may not be either.
+        // After a skipped batch, read only the next header: that batch may be skipped too.
         let skipped = self.start.saturating_sub(self.filled);
         let is_peek = skipped >= SKIPPED_BYTES_MIN && needed == BATCH_OVERHEAD;
         self.buffer.copy_within(self.start.min(self.filled)..self.filled, 0);
@@ -135,7 +134,7 @@ impl<'a> BatchReader<'a> {
     }
 }
 
-/// The offset after a batch that begins at `due` or later.
+/// Returns the offset after the batch, which must start at `expected` or later.
 fn offset_after(
     segment: &Segment,
     at: u64,

@@ -1,4 +1,4 @@
-//! The second walk of a cleaning: writes what is left of each group of segments.
+//! The second pass of a cleaning: rewrites each group of segments with only the retained records.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use crate::log::replace::Replaced;
 use crate::segment::Segment;
 use crate::segment::cleaned::CleanedSegment;
 
-/// Left free on the disk, beside the bytes of the new segment.
+/// Disk space that must remain free in addition to the new segment.
 const SPACE_RESERVE_BYTES: u64 = 16 << 20;
 
 impl Cleaning<'_> {
-    /// Writes what is left of a group to one new segment, and puts that into the log. A segment of
-    /// which everything stays remains where it is.
+    /// Writes the retained records of a group to one new segment and swaps it into the log. A single segment that is
+    /// fully retained is not rewritten.
     pub(super) fn clean_group(
         &self,
         work: &mut Work,
@@ -79,7 +79,7 @@ impl Cleaning<'_> {
         if space.usable < needed { Err(CleanError::NoSpace { needed: bytes }) } else { Ok(()) }
     }
 
-    /// Nothing before the end of the cleaned part may be recovered or replayed from now on.
+    /// Ensures that no data before the end of the cleaned range is recovered or replayed from now on.
     fn make_ready(&self, work: &mut Work) -> Result<(), CleanError> {
         if !work.may_replace {
             if let Some((next, before)) = work.row.split_last() {
@@ -90,7 +90,7 @@ impl Cleaning<'_> {
         if work.may_replace { Ok(()) } else { Err(CleanError::Offline) }
     }
 
-    /// Begins to write, unless that was done: first what was the same until here.
+    /// Starts the cleaned segment, if not started yet, by copying the unchanged prefix of `segment`.
     fn begin(&self, cleaned: &mut CleanedSegment, segment: &Segment) -> Result<(), CleanError> {
         if cleaned.is_begun() {
             return Ok(());
@@ -106,7 +106,7 @@ impl Cleaning<'_> {
             let read = read_exact_at(&*file, bytes, cleaned.written());
             read.map_err(|error| segment.io_error(error))?;
             cleaned.append(bytes)?;
-            // They were read, and written.
+            // Count the bytes twice: they were read and written.
             self.go_on(2 * bytes.len() as u64)?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! What the cleaners tell of themselves, for metrics.
+//! Log cleaner metrics.
 
 use std::path::PathBuf;
 
@@ -7,13 +7,13 @@ use super::clean::CleanedStats;
 /// Kafka's metrics of `kafka.log:type=LogCleaner` and `LogCleanerManager`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CleanerStatus {
-    /// `max-dirty-percent`: of the dirtiest log at the last look.
+    /// `max-dirty-percent`: the dirty ratio of the dirtiest log at the last check.
     pub max_dirty_percent: i64,
-    /// `cleaner-recopy-percent`: bytes written of those read, last cleaning of each thread.
+    /// `cleaner-recopy-percent`: bytes written relative to bytes read, over each thread's last cleaning.
     pub recopy_percent: i64,
     /// `max-clean-time-secs`, last cleaning of each thread.
     pub max_clean_time_secs: i64,
-    /// `max-compaction-delay-secs`: how long `max.compaction.lag.ms` was exceeded.
+    /// `max-compaction-delay-secs`: the time by which `max.compaction.lag.ms` was exceeded.
     pub max_compaction_delay_secs: i64,
     /// `max-buffer-utilization-percent`, last cleaning of each thread.
     pub max_buffer_utilization_percent: i64,
@@ -34,7 +34,7 @@ pub(crate) struct LastCleaning {
 }
 
 impl CleanerStatus {
-    /// Takes over what the threads did last.
+    /// Updates the metrics from the last cleaning of each thread.
     pub(crate) fn take_over(&mut self, last: &[LastCleaning]) {
         let most = |of: fn(&LastCleaning) -> i64| last.iter().map(of).max().unwrap_or(0);
         let written: u64 = last.iter().map(|last| last.stats.bytes_written).sum();

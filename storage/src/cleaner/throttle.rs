@@ -1,10 +1,10 @@
-//! `log.cleaner.io.max.bytes.per.second`: how long to wait after so many bytes.
+//! The cleaner's I/O throttle (`log.cleaner.io.max.bytes.per.second`).
 
-/// The pace of all cleaners together.
+/// A rate limiter shared by all cleaner threads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Throttle {
     bytes_per_second: f64,
-    /// When everything so far would have been done at exactly the allowed pace.
+    /// The time at which the I/O so far would finish at exactly the allowed rate.
     done_ms: f64,
 }
 
@@ -13,9 +13,9 @@ impl Throttle {
         Self { bytes_per_second, done_ms: 0.0 }
     }
 
-    /// Notes `bytes` that were just read or written. Returns the ms to wait.
+    /// Records `bytes` of I/O and returns the number of milliseconds to wait.
     pub(crate) fn note(&mut self, bytes: u64, now_ms: i64) -> u64 {
-        // More than any disk can do, or nonsense, is no limit.
+        // An invalid or impossibly high rate means no limit.
         if !(f64::MIN_POSITIVE..1e15).contains(&self.bytes_per_second) {
             return 0;
         }
@@ -35,7 +35,7 @@ mod tests {
         assert_eq!(throttle.note(100, 5000), 100);
         assert_eq!(throttle.note(100, 5000), 200, "another thread has used up the time");
         assert_eq!(throttle.note(50, 5200), 50);
-        // Time without work is not saved up.
+        // Idle time does not build up credit.
         assert_eq!(throttle.note(10, 9000), 10);
     }
 

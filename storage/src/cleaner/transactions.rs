@@ -1,8 +1,7 @@
-//! What has become of the transactions while the cleaner walks over a log.
+//! Tracks transactions while the cleaner scans a log, like Kafka's `CleanedTransactionMetadata`.
 //!
-//! The records of an aborted transaction go at once. A marker stays as long as any batch of its
-//! transaction is left, and for `delete.retention.ms` after that, so that a consumer that has read
-//! the beginning of a transaction also reads its end.
+//! Aborted records are dropped immediately. A marker is retained while any batch of its transaction remains, and for
+//! `delete.retention.ms` after that, so that a consumer that read the start of a transaction also reads its end.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -14,35 +13,35 @@ use crate::segment::index::txn::AbortedTxn;
 #[derive(Debug)]
 struct Ongoing {
     transaction: AbortedTxn,
-    /// A batch of it was met.
+    /// A batch of the transaction has been seen.
     seen: bool,
 }
 
-/// What is to be done about a marker.
+/// The retention decision for a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MarkerVerdict {
-    /// Nothing of the transaction is left.
+    /// No batch of the transaction remains.
     pub(crate) may_go: bool,
-    /// The transaction belongs into the index of the cleaned segment.
+    /// The transaction to add to the transaction index of the cleaned segment.
     pub(crate) aborted: Option<AbortedTxn>,
 }
 
-/// The transactions that are open at the place which the cleaner has reached.
+/// The transactions that are open at the cleaner's current offset.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
-    /// Not reached yet, by first offset and producer.
+    /// Aborted transactions not reached yet, keyed by first offset and producer ID.
     ahead: BTreeMap<(i64, i64), AbortedTxn>,
     aborted: HashMap<i64, Ongoing>,
     committed: HashSet<i64>,
 }
 
 impl CleanedTransactions {
-    /// Tells of aborted transactions that begin in the part of the log that comes next.
+    /// Adds aborted transactions that start in the next part of the log.
     pub(crate) fn add_aborted(&mut self, more: impl IntoIterator<Item = AbortedTxn>) {
         self.ahead.extend(more.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)));
     }
 
-    /// A batch of data. Returns whether it belongs to an aborted transaction.
+    /// Processes a data batch. Returns whether it belongs to an aborted transaction.
     pub(crate) fn on_batch(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         if !header.attributes.is_transactional() {
@@ -56,7 +55,7 @@ impl CleanedTransactions {
         false
     }
 
-    /// A control batch; `None` for one without records, which an earlier cleaning has emptied.
+    /// Processes a control batch. `kind` is `None` if an earlier cleaning emptied the batch.
     pub(crate) fn on_control(
         &mut self,
         header: &BatchHeader,
@@ -77,7 +76,7 @@ impl CleanedTransactions {
         }
     }
 
-    /// Takes over the aborted transactions that have begun by `offset`.
+    /// Marks the aborted transactions that start at or before `offset` as ongoing.
     fn reach(&mut self, offset: i64) {
         while let Some((_, next)) = self.ahead.first_key_value().map(|(at, next)| (*at, *next)) {
             if next.first_offset > offset {

@@ -1,4 +1,4 @@
-//! What must hold before a node's directories are touched.
+//! Validation of a node's directories before they are modified.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -13,16 +13,16 @@ use crate::files::dir_lock::LOCK_FILE;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::DirEntry;
 
-/// What the names in a directory tell.
+/// A summary of a directory listing.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// Our own metadata is there.
+    /// The directory contains Barnabas's metadata.
     pub(super) has_metadata: bool,
-    /// Kafka's metadata is there.
+    /// The directory contains Kafka's metadata log.
     pub(super) has_kafka_metadata: bool,
-    /// One of the partitions, if there are any.
+    /// The name of one partition directory, if there is any.
     pub(super) a_partition: Option<String>,
-    /// Something that a new directory does not hold.
+    /// The name of one entry that a new directory would not contain.
     pub(super) a_foreign_name: Option<String>,
 }
 
@@ -31,8 +31,7 @@ impl Contents {
         let mut contents = Self::default();
         for entry in entries {
             match entry.name.as_str() {
-                // The root of a disk has the folder `lost+found`; the temporary files are of a
-                // formatting that was cut off.
+                // The root of a file system has `lost+found`. Interrupted formatting leaves temporary files.
                 LOCK_FILE
                 | META_PROPERTIES_FILE
                 | "meta.properties.tmp"
@@ -52,13 +51,13 @@ impl Contents {
     }
 }
 
-/// A directory that is named twice.
+/// Returns a directory that is listed twice, if any.
 pub(super) fn duplicate(dirs: &[PathBuf]) -> Option<PathBuf> {
     let mut seen = HashSet::new();
     dirs.iter().find(|dir| !seen.insert(*dir)).cloned()
 }
 
-/// All directories are of this node and one cluster, and none is a copy of another.
+/// Checks that all directories belong to this node and to one cluster, and have distinct IDs.
 pub(super) fn belong_together(
     opened: &[Opened],
     config: &DataDirsConfig,
@@ -93,7 +92,7 @@ pub(super) fn belong_together(
     Ok(())
 }
 
-/// Whatever will be formatted is empty, and data has its metadata.
+/// Checks that unformatted directories are empty and that data and metadata are both present or both absent.
 pub(super) fn not_formatted_over(
     opened: &[Opened],
     log_dirs: &[PathBuf],
@@ -108,7 +107,7 @@ pub(super) fn not_formatted_over(
     for one in opened {
         if one.meta.is_none()
             && let Some(found) = &one.contents.a_foreign_name
-            // Metadata without any log directory gets its own sentence below.
+            // Metadata without log directories has its own error below.
             && !(one.dir == metadata_dir && lacks_log_dirs)
         {
             return Err(DataDirsError::NotEmpty { dir: one.dir.clone(), found: found.clone() });
@@ -126,8 +125,7 @@ pub(super) fn not_formatted_over(
         let partition = one.contents.a_partition.as_deref();
         let found = match metadata {
             MetadataHome::Here => partition.or(kafkas),
-            // Kafka's brokers keep a copy of the metadata beside their topics. One without topics is
-            // newly formatted.
+            // Kafka brokers keep a copy of the metadata next to their topics. One without topics is freshly formatted.
             MetadataHome::Elsewhere => partition.filter(|_| has_kafkas),
         };
         if let Some(found) = found {

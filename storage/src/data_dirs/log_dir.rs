@@ -1,12 +1,11 @@
-//! The health of one log directory, shared by everything that writes into it.
+//! The health and offset checkpoints of one log directory, shared by everything that writes to it.
 //!
-//! Two kinds of trouble are told apart. A full disk (ENOSPC, EDQUOT) passes: appends are refused
-//! until space is back, reads go on. Any other failed write and any failed fsync is final: what is
-//! on the disk is no longer known, so the directory stays offline until the process is restarted,
-//! and no fsync is ever tried again (the kernel may have dropped the dirty pages already and would
-//! report success). A hung disk is temporary, like a full one; see [`IoWatch`].
+//! A full disk (ENOSPC, EDQUOT) is temporary: appends are rejected until space is available, and reads continue. So is
+//! a hung disk; see [`IoWatch`]. Any other failed write, and any failed fsync, is permanent: the contents of the disk
+//! are unknown, so the directory stays offline until restart. A failed fsync is never retried, because the kernel may
+//! have dropped the dirty pages and would report success.
 //!
-//! And what its checkpoint files say, since a log that is cut has to change that first.
+//! The checkpoints are cached here because a log must lower its recovery point before it is truncated.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -24,24 +23,25 @@ use crate::fs::watch::IoWatch;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// One of the `log.dirs`. Cheap to ask on every append.
+/// One of the `log.dirs`. Its state is cheap enough to check on every append.
 #[derive(Debug)]
 pub struct LogDir {
     path: PathBuf,
     offline: AtomicBool,
     full: AtomicBool,
     io: Arc<IoWatch>,
-    /// Bytes appended here since the logs were last brought to their recovery points.
+    /// Bytes appended since the recovery points were last advanced.
     appended: AtomicU64,
     truncations_below_high_watermark: AtomicU64,
-    /// Why it is offline; the first reason stays.
+    /// The first reason for which the directory went offline.
     reason: Mutex<Option<String>>,
     sealed: SealedFiles,
-    /// By file name, what the checkpoint files say.
+    /// The current contents of the checkpoint files, by file name.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
 }
 
 impl LogDir {
+    /// Creates the state of a healthy directory, without accessing the disk.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
@@ -56,6 +56,7 @@ impl LogDir {
         }
     }
 
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -69,7 +70,7 @@ impl LogDir {
         self.truncations_below_high_watermark.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What is known of its sealed files.
+    /// Returns the checksums of the sealed files.
     pub(crate) fn sealed(&self) -> &SealedFiles {
         &self.sealed
     }
@@ -78,12 +79,11 @@ impl LogDir {
         &self.checkpoints
     }
 
-    /// Writes the checkpoint `name` unless it says so already. Returns whether it does now; a
-    /// failed write is judged like any other, so it may take the directory offline.
+    /// Writes the checkpoint `name` if it has changed, and returns whether it is now up to date. A failed write may
+    /// take the directory offline.
     ///
-    /// `offsets` gets what the file says now, and is called under the lock of the checkpoints: a
-    /// writer that was overtaken cannot bring back what a later one has left out. The locks of the
-    /// map of logs, and of a log's writer, come after this one, never before.
+    /// `offsets` maps the current contents to the new ones. It runs under the checkpoint lock, so a slow writer cannot
+    /// restore entries that a later one removed. Lock order: this lock, then the log map or a log's writer.
     pub(crate) fn write_checkpoint(
         &self,
         fs: &dyn Fs,
@@ -111,8 +111,7 @@ impl LogDir {
         }
     }
 
-    /// Before logs are cut: no start takes them for longer than this. Returns whether that is on the
-    /// disk.
+    /// Lowers the checkpointed recovery points before a truncation. Returns whether they are durable.
     pub(crate) fn lower_recovery_points(&self, fs: &dyn Fs, to: &[(TopicPartition, i64)]) -> bool {
         let is_said = {
             let written = self.checkpoints.lock();
@@ -131,12 +130,12 @@ impl LogDir {
             })
     }
 
-    /// True once anything has failed here that is not a full disk. Never becomes false again.
+    /// Returns whether the directory has failed permanently.
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
 
-    /// True after a write has met a full disk, until [`LogDir::set_full`] takes it back.
+    /// Returns whether the disk is full. [`LogDir::set_full`] sets and clears this.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
     }
@@ -156,12 +155,12 @@ impl LogDir {
         self.is_full() || self.is_hung()
     }
 
-    /// Why the directory is offline.
+    /// Returns the reason why the directory is offline, if it is.
     pub fn offline_reason(&self) -> Option<String> {
         self.reason.lock().clone()
     }
 
-    /// Takes the directory offline for the rest of this process.
+    /// Takes the directory offline until the process restarts.
     pub fn take_offline(&self, reason: &str) {
         let mut first = self.reason.lock();
         if first.is_none() {
@@ -179,12 +178,12 @@ impl LogDir {
         self.appended.load(Ordering::Relaxed)
     }
 
-    /// The logs are about to be brought to their recovery points.
+    /// Resets the counter before the recovery points are advanced.
     pub(crate) fn reset_appended(&self) {
         self.appended.store(0, Ordering::Relaxed);
     }
 
-    /// Notes that the disk is full, or that space is back.
+    /// Marks the disk as full, or as having space again.
     pub fn set_full(&self, full: bool) {
         if self.full.swap(full, Ordering::AcqRel) != full {
             if full {
@@ -195,8 +194,8 @@ impl LogDir {
         }
     }
 
-    /// Judges a failed write or sync: a full disk is noted as such, anything else is final.
-    /// `what` says what was tried, with the file's name.
+    /// Handles a failed write or fsync: marks a full disk, logs a lack of file descriptors, and otherwise takes the
+    /// directory offline. `operation` describes the call and names the file.
     pub fn judge_write_error(&self, error: &io::Error, what: &str) {
         if is_out_of_space(error) {
             self.set_full(true);
@@ -208,17 +207,17 @@ impl LogDir {
     }
 }
 
-/// True for the errors that mean "no room now": ENOSPC and EDQUOT.
+/// Returns whether `error` is ENOSPC or EDQUOT.
 pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// True for the errors that say nothing bad of the disk: a later try may succeed.
+/// Returns whether `error` does not indicate a failed disk, so that a retry may succeed.
 pub(crate) fn is_passing(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_descriptors(error)
 }
 
-/// True for EMFILE and ENFILE: nothing is wrong with the disk.
+/// Returns whether `error` is EMFILE or ENFILE.
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     let errno = rustix::io::Errno::from_io_error(error);
     matches!(errno, Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE))

@@ -1,9 +1,8 @@
-//! Room that each log directory keeps for the time when its disk is full.
+//! Disk space that each log directory reserves for when its disk fills up.
 //!
-//! Clients are refused then, but what must go on needs a little: a coordinator writes down who
-//! joins and what was read, retention and deletion write checkpoints. A file holds that room and is
-//! removed when a write has met the full disk. Clients get none of it: they may write again when it
-//! is held again.
+//! A full disk rejects produce requests, but coordinators must still write group membership and offsets, and retention
+//! and deletion must write checkpoints. A reserve file holds space for these and is deleted when a write fails with a
+//! full disk. Producers cannot use that space: they resume only when the reserve can be recreated.
 
 use std::io::{self, IoSlice};
 
@@ -15,13 +14,13 @@ const RESERVE_FILE: &str = "barnabas-reserve";
 /// Exists only during a probe of a directory that has no reserve.
 const PROBE_FILE: &str = "barnabas-probe";
 
-/// Some ten thousand commits of a group.
+/// Enough for tens of thousands of offset commits.
 const RESERVE_BYTES: u64 = 4 << 20;
 
-/// What must be free before the reserve is made again: it must not be all that there is.
+/// Free space required to recreate the reserve, so that it does not fill the disk again.
 const NEEDED_BYTES: u64 = 2 * RESERVE_BYTES;
 
-/// Gives the room back to the disk.
+/// Deletes the reserve to free its space.
 pub(crate) fn give_up(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
         tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
@@ -45,8 +44,8 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     }
 }
 
-/// Makes the reserve where it is missing and can be made, and lets clients write then. Where it
-/// cannot, as after a restart on a full disk, what is left is not for them.
+/// Creates a missing reserve and allows appends. If space is too low for that, for example after a restart on a full
+/// disk, marks the directory as full instead.
 pub(crate) fn care_for(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
     if !dir.is_full() && fs.exists(&path)? {
@@ -58,6 +57,6 @@ pub(crate) fn care_for(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
         return Ok(());
     }
     dir.set_full(false);
-    // Half a reserve would never be made whole. Some file systems cannot make any.
+    // A partial reserve would never be completed. Some file systems cannot preallocate at all.
     fs.reserve(&path, RESERVE_BYTES).or_else(|_| remove_if_there(fs, &path))
 }

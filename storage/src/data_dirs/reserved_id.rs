@@ -1,9 +1,8 @@
-//! The file `barnabas-directory-id`: the id that a directory will have once it is formatted.
+//! The file `barnabas-directory-id`: the ID that a directory will get when it is formatted.
 //!
-//! A cluster forms from nodes that tell each other the ids of their metadata directories. If one of
-//! them dies before its directory is formatted it must come back as the same, or the others would wait
-//! for a voter that is no more. The file holds the id as `meta.properties` does, and counts only as
-//! long as that one names none.
+//! During cluster bootstrap, nodes exchange the IDs of their metadata directories. A node that crashes before
+//! formatting must return with the same ID, or the others would wait for a voter that no longer exists. The file uses
+//! the ID format of `meta.properties` and is ignored once that file has a directory ID.
 
 use std::io;
 use std::path::Path;
@@ -15,13 +14,13 @@ use crate::random_id::random_uuid;
 
 pub(super) const RESERVED_ID_FILE: &str = "barnabas-directory-id";
 
-/// What a cut-off write of it leaves.
+/// The temporary file that an interrupted write leaves behind.
 pub(super) const RESERVED_ID_TEMPORARY: &str = "barnabas-directory-id.tmp";
 
-/// An id has 22 characters.
+/// An ID has 22 characters.
 const FILE_BYTES_MAX: u64 = 64;
 
-/// The id that was reserved for `dir`. A file that does not hold one was never told to anybody.
+/// Returns the ID reserved for `dir`. An invalid file is ignored, because its ID was never sent to a peer.
 pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Uuid>> {
     match read_file(fs, &dir.join(RESERVED_ID_FILE), FILE_BYTES_MAX) {
         Ok(bytes) => Ok(std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse().ok())),
@@ -30,7 +29,7 @@ pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Uuid>> {
     }
 }
 
-/// The id that was reserved for `dir`, or a new one that is from now on, durably.
+/// Returns the ID reserved for `dir`, durably reserving a new one if needed.
 pub(super) fn get_or_reserve(fs: &dyn Fs, dir: &Path) -> io::Result<Uuid> {
     if let Some(id) = read(fs, dir)? {
         return Ok(id);
@@ -40,7 +39,7 @@ pub(super) fn get_or_reserve(fs: &dyn Fs, dir: &Path) -> io::Result<Uuid> {
     Ok(id)
 }
 
-/// Forgets the id: `meta.properties` has it.
+/// Deletes the file after the ID has been written to `meta.properties`.
 pub(super) fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     remove_if_there(fs, &dir.join(RESERVED_ID_FILE))
 }

@@ -1,4 +1,4 @@
-//! Formatting, refusing, and going on without a directory.
+//! Tests of formatting, validation and offline directories.
 
 use super::*;
 use crate::fs::{Fault, FaultyFs, MemFs, Op, OpenMode, RealFs, Rule};
@@ -27,7 +27,7 @@ fn make_dir(fs: &dyn Fs, path: &str) {
     fs.create_dir_all(Path::new(path)).unwrap();
 }
 
-/// A node that has run before: formatted, with its metadata.
+/// Returns the directories of a node that has run before: formatted, with metadata.
 fn used(dirs: &[&str]) -> (MemFs, DataDirs) {
     let fs = MemFs::new();
     let first = open(&fs, dirs).unwrap();
@@ -49,7 +49,7 @@ fn an_empty_directory_is_formatted_and_found_again() {
     assert_eq!(again.metadata_dir, Path::new(A));
 }
 
-/// A directory that was copied back from an earlier stop lacks what came after it.
+/// A directory restored from an earlier shutdown lacks later records.
 #[test]
 fn a_node_stopped_cleanly_if_all_its_directories_say_so_of_the_same_epoch() {
     let (fs, first) = used(&[A, B]);
@@ -69,7 +69,7 @@ fn a_node_stopped_cleanly_if_all_its_directories_say_so_of_the_same_epoch() {
     assert_eq!(stopped(&[(A, 7), (B, 5)]), None);
 }
 
-/// What replicas it had on the old disk, nobody here can tell.
+/// The node cannot know which replicas were on the old disk.
 #[test]
 fn a_node_did_not_stop_cleanly_if_one_of_its_disks_is_new_or_offline() {
     let (fs, first) = used(&[A]);
@@ -205,7 +205,7 @@ fn data_and_metadata_go_together() {
     ));
 }
 
-/// It has topics and no metadata. Kafka's has a copy of them, and so it is told apart.
+/// A broker-only node has topics but no metadata. A Kafka broker is recognized by its copy of the metadata log.
 #[test]
 fn a_broker_whose_metadata_is_on_other_nodes_keeps_only_logs() {
     let fs = MemFs::new();
@@ -252,10 +252,10 @@ fn one_bad_directory_is_offline_and_all_bad_are_an_error() {
     let reason = one.log_dirs[1].log_dir.offline_reason().unwrap();
     assert!(reason.starts_with("Cannot use the directory /b: "), "{reason}");
     assert_eq!(one.online_directory_ids().len(), 1);
-    // The metadata directory cannot be done without.
+    // The metadata directory is required.
     fs.add(broken("/a/"));
     assert!(message(open(&fs, &[A, B])).starts_with("Cannot use the directory /a: "));
-    // A new cluster is not begun while a directory cannot be read: it may hold an old one.
+    // No new cluster is created while a directory is unreadable: it may hold an existing one.
     fs.heal();
     fs.add(broken("/d/"));
     assert!(message(open(&fs, &["/c", "/d"])).starts_with("Cannot use the directory /d: "));
@@ -307,7 +307,7 @@ fn damaged_meta_properties_are_named() {
 
 #[test]
 fn formatting_may_be_cut_off_anywhere() {
-    // As many attempts as formatting has steps: each fails one step later.
+    // Inject a failure at each step of formatting in turn.
     for op in [Op::Open, Op::Write, Op::SyncData, Op::Rename, Op::SyncDir] {
         for skip in 0..10 {
             let mem = MemFs::new();

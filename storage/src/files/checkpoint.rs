@@ -7,9 +7,8 @@
 //! ...
 //! ```
 //!
-//! The reader takes the file's count as a claim to be checked at the end, never as a size to
-//! allocate. The leader epochs of a partition, in the same format, are in
-//! [`crate::log::leader_epoch_cache`].
+//! The reader verifies the entry count at the end and never uses it as an allocation size. Leader epoch checkpoints use
+//! the same format; see [`crate::log::leader_epoch_cache`].
 
 pub mod offsets;
 
@@ -19,10 +18,10 @@ use std::str;
 use thiserror::Error;
 
 const VERSION: &str = "0";
-/// Shown of a line that cannot be read.
+/// Maximum number of characters of a malformed line in an error message.
 const SHOWN_CHARS_MAX: usize = 80;
 
-/// Why bytes are not a checkpoint file.
+/// An error parsing a checkpoint file.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum CheckpointError {
     #[error("the file is not text")]
@@ -42,17 +41,19 @@ pub struct CheckpointWriter {
 }
 
 impl CheckpointWriter {
-    /// `entries`: the number of lines that will follow.
+    /// Starts a file that will have `entries` entries.
     pub fn new(entries: usize) -> Self {
         Self { text: format!("{VERSION}\n{entries}\n") }
     }
 
+    /// Appends one entry.
     pub fn line(&mut self, entry: fmt::Arguments<'_>) {
         // Writing to a string cannot fail.
         let _ = self.text.write_fmt(entry);
         self.text.push('\n');
     }
 
+    /// Returns the contents of the file.
     pub fn finish(self) -> Vec<u8> {
         self.text.into_bytes()
     }
@@ -66,7 +67,7 @@ pub struct CheckpointLine<'a> {
 }
 
 impl CheckpointLine<'_> {
-    /// The error that says that this line cannot be read.
+    /// Returns a `MalformedLine` error for this line.
     pub fn malformed(&self) -> CheckpointError {
         CheckpointError::MalformedLine { number: self.number, text: shown(self.text) }
     }
@@ -81,7 +82,10 @@ pub struct CheckpointReader<'a> {
 }
 
 impl<'a> CheckpointReader<'a> {
-    /// An empty file has no entries: Kafka makes its files like that, and writes to them later.
+    /// Parses the header. An empty file, as Kafka initially creates it, has no entries.
+    ///
+    /// # Errors
+    /// Fails if the file is not UTF-8, or its version or count is invalid.
     pub fn new(file: &'a [u8]) -> Result<Self, CheckpointError> {
         if file.is_empty() {
             return Ok(Self { lines: "".lines(), expected: 0, found: 0 });
@@ -99,7 +103,10 @@ impl<'a> CheckpointReader<'a> {
         Ok(Self { lines, expected, found: 0 })
     }
 
-    /// The next entry. At the end of the file the count is compared, and `None` returned.
+    /// Returns the next entry, or `None` at the end of the file.
+    ///
+    /// # Errors
+    /// `WrongCount` if the number of entries differs from the header.
     pub fn line(&mut self) -> Result<Option<CheckpointLine<'a>>, CheckpointError> {
         let Some(text) = self.lines.next() else {
             if self.found != self.expected {

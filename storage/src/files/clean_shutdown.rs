@@ -1,32 +1,38 @@
-//! The marker of a clean stop, `.kafka_cleanshutdown`, one in each log directory.
+//! The clean shutdown marker `.kafka_cleanshutdown` in each log directory.
 //!
-//! It says that everything was synced and that the recovery can be left out. Its content is
-//! Kafka's: `{"version":0,"brokerEpoch":N}`; the epoch proves to the controller that the last stop
-//! was clean (KIP-966). It is taken away, durably, before anything is appended.
+//! It means that all data was fsynced, so recovery can be skipped. The format is Kafka's:
+//! `{"version":0,"brokerEpoch":N}`. The epoch proves to the controller that the last shutdown was clean (KIP-966). The
+//! marker is durably deleted before any append.
 
 use std::io;
 use std::path::Path;
 
 use crate::fs::{Fs, read_file, replace_file};
 
+/// The file name of the marker.
 pub const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// What a marker says.
+/// The contents of a clean shutdown marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// Epoch of the broker that stopped; older Kafka versions do not tell.
+    /// The broker epoch at shutdown. Older Kafka versions do not record it.
     pub broker_epoch: Option<i64>,
 }
 
-/// Marks `dir` as cleanly stopped; all else in it has to be durable before.
+/// Writes the marker. Everything else in `dir` must already be durable.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn write(fs: &dyn Fs, dir: &Path, broker_epoch: i64) -> io::Result<()> {
     let content = format!(r#"{{"version":0,"brokerEpoch":{broker_epoch}}}"#);
     replace_file(fs, &dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
 }
 
-/// The marker of `dir`, if there is one. What cannot be understood in it is passed over: Kafka's
-/// marker was empty once.
+/// Reads the marker of `dir`, if any. Unparsable content is ignored, because older Kafka markers are empty.
+///
+/// # Errors
+/// Fails if the marker exists but cannot be read.
 pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {
     match read_file(fs, &dir.join(CLEAN_SHUTDOWN_FILE), FILE_BYTES_MAX) {
         Ok(bytes) => Ok(Some(CleanShutdown { broker_epoch: parse_broker_epoch(&bytes) })),
@@ -38,7 +44,10 @@ pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {
     }
 }
 
-/// Takes the marker of `dir` away; a power cut does not bring it back.
+/// Durably deletes the marker of `dir`, if any.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     match fs.remove_file(&dir.join(CLEAN_SHUTDOWN_FILE)) {
         Ok(()) => fs.sync_dir(dir),

@@ -1,10 +1,9 @@
-//! The lock of a log directory: its file `.lock`, locked as Java does it.
+//! The `.lock` file of a log directory, locked compatibly with Kafka.
 //!
-//! Java's `FileChannel.tryLock` is a POSIX record lock (`fcntl`) on the whole file, so a running
-//! Kafka keeps us out of its directory, and we keep it out of ours. Such a lock has two traps:
-//! closing *any* descriptor of the file gives it up, and it does not hold within its own process.
-//! So the locks of this process are kept in a table, and a descriptor that was opened in vain
-//! stays open as long as the lock does.
+//! Java's `FileChannel.tryLock` takes a POSIX record lock (`fcntl`) on the whole file, so using the same lock makes
+//! Kafka and Barnabas exclude each other. Such locks have two pitfalls: closing *any* descriptor of the file releases
+//! the lock, and it does not exclude its own process. This module therefore tracks the process's locks in a table, and
+//! keeps the descriptor of a failed attempt open until the lock is released.
 
 use std::collections::HashMap;
 use std::io;
@@ -18,12 +17,13 @@ use thiserror::Error;
 
 use crate::fs::{File, Fs, OpenMode};
 
+/// The name of the lock file.
 pub const LOCK_FILE: &str = ".lock";
 
-/// Why a directory could not be locked.
+/// An error locking a directory.
 #[derive(Debug, Error)]
 pub enum LockError {
-    /// It begins with Kafka's words.
+    /// The directory is already locked. The message starts with Kafka's wording.
     #[error(
         "Failed to acquire lock on file .lock in {}. A Kafka instance in another process or \
          thread is using this directory. It may also be another Barnabas node: each node needs \
@@ -35,8 +35,12 @@ pub enum LockError {
     Io(#[from] io::Error),
 }
 
-/// The process that holds the lock of `dir`, without locking or writing anything: for tools that
-/// only look. Not for a process that may hold the lock itself.
+/// Returns the ID of the process that has locked `dir` (0 if unknown), without locking or writing anything.
+///
+/// For read-only tools: in the process that holds the lock, this call would release it.
+///
+/// # Errors
+/// Fails if the lock file exists but cannot be queried.
 pub fn holder(fs: &dyn Fs, dir: &Path) -> io::Result<Option<i32>> {
     let file = match fs.open(&dir.join(LOCK_FILE), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -48,10 +52,10 @@ pub fn holder(fs: &dyn Fs, dir: &Path) -> io::Result<Option<i32>> {
     Ok(held.map(|lock| lock.pid.map_or(0, |pid| pid.as_raw_nonzero().get())))
 }
 
-/// Device and number of a locked file.
+/// The device and inode number of a locked file.
 type FileId = (u64, u64);
 
-/// The files that this process has locked, with every descriptor that it has of them.
+/// The files that this process has locked, with all their open descriptors.
 static LOCKED: LazyLock<Mutex<LockedFiles>> = LazyLock::new(Mutex::default);
 
 type LockedFiles = HashMap<FileId, Vec<Arc<dyn File>>>;
@@ -59,14 +63,17 @@ type LockedFiles = HashMap<FileId, Vec<Arc<dyn File>>>;
 /// Holds a log directory's lock until it is dropped.
 #[derive(Debug)]
 pub struct DirLock {
-    /// `None` on a file system without descriptors (in memory): nobody else can see it.
+    /// `None` on an in-memory file system, which has no descriptors and is private to the process.
     file_id: Option<FileId>,
 }
 
 impl DirLock {
-    /// Locks `dir`, which must exist. Does not wait.
+    /// Locks `dir`, which must exist, without blocking.
+    ///
+    /// # Errors
+    /// `Held` if this or another process holds the lock; otherwise an I/O error.
     pub fn acquire(fs: &dyn Fs, dir: &Path) -> Result<Self, LockError> {
-        // Taken first: while it is held, nobody in this process opens or closes a `.lock`.
+        // Lock the table first, so that no other thread opens or closes a `.lock` file meanwhile.
         let mut locked = LOCKED.lock();
         let file = fs.open(&dir.join(LOCK_FILE), OpenMode::Create)?;
         let Some(fd) = file.as_fd() else {
@@ -83,7 +90,7 @@ impl DirLock {
                 locked.insert(file_id, vec![Arc::clone(&file)]);
                 Ok(Self { file_id: Some(file_id) })
             }
-            // POSIX allows either for a lock that somebody else holds.
+            // POSIX allows either error for a lock that another process holds.
             Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => {
                 Err(LockError::Held { dir: dir.to_owned() })
             }
@@ -95,7 +102,7 @@ impl DirLock {
 impl Drop for DirLock {
     fn drop(&mut self) {
         if let Some(file_id) = self.file_id {
-            // Closing the descriptors gives the lock up.
+            // Closing the descriptors releases the lock.
             LOCKED.lock().remove(&file_id);
         }
     }
@@ -111,8 +118,8 @@ mod tests {
 
     const CHILD_DIR: &str = "BARNABAS_TEST_LOCK_DIR";
 
-    /// Not a test of its own: the process that the next test starts. It locks the directory that
-    /// its environment names, says so, and holds it until its standard input ends.
+    /// The child process of the next test. It locks the directory named in its environment, prints the result, and
+    /// holds the lock until stdin closes.
     #[test]
     fn child_that_holds_a_lock() {
         let Some(dir) = std::env::var_os(CHILD_DIR) else {
@@ -133,7 +140,7 @@ mod tests {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        // The test runner's own output stands around the answer, even on the same line.
+        // The test runner's own output surrounds the result, even on the same line.
         let answer = BufReader::new(child.stdout.as_mut().unwrap())
             .lines()
             .map(Result::unwrap)
@@ -151,12 +158,12 @@ mod tests {
         assert!(matches!(&refused, Err(LockError::Held { dir: d }) if d == dir.path()));
         let held_by = super::holder(&RealFs, dir.path()).unwrap();
         assert_eq!(held_by, i32::try_from(holder.id()).ok());
-        // kill -9 gives the lock up.
+        // kill -9 releases the lock.
         holder.kill().unwrap();
         holder.wait().unwrap();
 
         let ours = DirLock::acquire(&RealFs, dir.path()).unwrap();
-        // A second attempt in this process fails, and does not give the lock up by its close.
+        // A second attempt in this process fails without releasing the lock.
         assert!(matches!(DirLock::acquire(&RealFs, dir.path()), Err(LockError::Held { .. })));
         let (mut late, answer) = start_child(dir.path());
         assert_eq!(answer, "refused");

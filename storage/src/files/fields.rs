@@ -1,4 +1,4 @@
-//! Reading fixed-size big-endian fields off the front of bytes from a disk; `None` once they end.
+//! Reads fixed-size big-endian fields from a byte slice. Returns `None` at the end of the input.
 
 #[derive(Debug)]
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);

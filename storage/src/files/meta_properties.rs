@@ -1,4 +1,4 @@
-//! The file `meta.properties` of a log directory: to which cluster and node it belongs.
+//! The `meta.properties` file, which identifies the cluster and node of a log directory.
 //!
 //! Kafka's version 1, a Java properties file:
 //!
@@ -9,7 +9,7 @@
 //! directory.id=eGooObXnTI6ljtykzAGztw
 //! ```
 //!
-//! Version 0 is of the time of ZooKeeper and refused, as Kafka 4 does.
+//! Version 0 belongs to ZooKeeper mode and is rejected, as in Kafka 4.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -21,10 +21,11 @@ use thiserror::Error;
 
 use crate::fs::{Fs, read_file, replace_file};
 
+/// The name of the file.
 pub const META_PROPERTIES_FILE: &str = "meta.properties";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// What a `meta.properties` says.
+/// The contents of a `meta.properties` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     pub cluster_id: String,
@@ -33,7 +34,7 @@ pub struct MetaProperties {
     pub directory_id: Option<Uuid>,
 }
 
-/// Why a `meta.properties` cannot be read.
+/// An error reading a `meta.properties` file.
 #[derive(Debug, Error)]
 pub enum MetaPropertiesError {
     #[error(transparent)]
@@ -49,7 +50,7 @@ pub enum MetaPropertiesError {
 }
 
 impl MetaPropertiesError {
-    /// What helps, as the end of a sentence.
+    /// Returns advice to append to the error message.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
             Self::NotText | Self::Missing { .. } | Self::Malformed { .. } => {
@@ -62,7 +63,10 @@ impl MetaPropertiesError {
 }
 
 impl MetaProperties {
-    /// Reads the file of `dir`; `None` if there is none.
+    /// Reads the file in `dir`. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or malformed.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Self>, MetaPropertiesError> {
         match read_file(fs, &dir.join(META_PROPERTIES_FILE), FILE_BYTES_MAX) {
             Ok(bytes) => Self::decode(&bytes).map(Some),
@@ -71,12 +75,15 @@ impl MetaProperties {
         }
     }
 
-    /// Replaces the file of `dir`, durably.
+    /// Durably replaces the file in `dir`.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
         replace_file(fs, &dir.join(META_PROPERTIES_FILE), self.encode().as_bytes())
     }
 
-    /// Content of the file.
+    /// Returns the contents of the file.
     pub fn encode(&self) -> String {
         let mut text = String::from("version=1\ncluster.id=");
         for c in self.cluster_id.chars() {
@@ -93,7 +100,10 @@ impl MetaProperties {
         text
     }
 
-    /// Reads what [`Self::encode`] or Kafka wrote. Keys that are not known are passed over.
+    /// Parses a file written by [`Self::encode`] or Kafka. Unknown keys are ignored.
+    ///
+    /// # Errors
+    /// Fails if a key is missing or malformed, or the version is not 1.
     pub fn decode(file: &[u8]) -> Result<Self, MetaPropertiesError> {
         let text = std::str::from_utf8(file).map_err(|_| MetaPropertiesError::NotText)?;
         let properties = properties(text);
@@ -124,8 +134,8 @@ impl MetaProperties {
     }
 }
 
-/// The pairs of a Java properties file without continued lines and `\u` escapes, which Kafka
-/// never writes here. The last of equal keys counts.
+/// Parses a Java properties file, except for line continuations and `\u` escapes, which Kafka never writes here. The
+/// last value of a key wins.
 fn properties(text: &str) -> HashMap<String, String> {
     let mut properties = HashMap::new();
     for line in text.lines().map(str::trim) {

@@ -1,4 +1,4 @@
-//! The names of a segment's files: the base offset in 20 digits and a suffix, as in Kafka.
+//! Segment file names: the 20-digit base offset and a suffix, as in Kafka.
 
 use std::path::{Path, PathBuf};
 
@@ -6,23 +6,23 @@ pub(crate) const LOG_SUFFIX: &str = ".log";
 pub(crate) const OFFSET_INDEX_SUFFIX: &str = ".index";
 pub(crate) const TIME_INDEX_SUFFIX: &str = ".timeindex";
 pub(crate) const TXN_INDEX_SUFFIX: &str = ".txnindex";
-/// Added to the other suffixes when a file waits for its deletion.
+/// Appended to the name of a file that is scheduled for deletion.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
-/// Kafka's compaction: not finished, may be thrown away.
+/// Appended to unfinished cleaner output, which may be deleted.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
-/// Kafka's compaction: finished, but not yet in the place of what it replaces.
+/// Appended to finished cleaner output that has not replaced the old segments yet.
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 
-/// All files that belong to a segment.
+/// The suffixes of all files of a segment.
 pub(crate) const SEGMENT_SUFFIXES: [&str; 4] =
     [LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX];
 
-/// The path of one of a segment's files.
+/// Returns the path of one of a segment's files.
 pub(crate) fn path(dir: &Path, base_offset: i64, suffix: &str) -> PathBuf {
     dir.join(format!("{base_offset:020}{suffix}"))
 }
 
-/// The base offset in a file name with this suffix; `None` for any other name.
+/// Parses the base offset from a segment file name with this suffix. Returns `None` for other names.
 pub(crate) fn base_offset(name: &str, suffix: &str) -> Option<i64> {
     let digits = name.strip_suffix(suffix)?;
     let is_ours = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());

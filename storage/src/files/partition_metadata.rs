@@ -1,12 +1,11 @@
-//! The file `partition.metadata` in a partition's directory: the id of its topic.
+//! The `partition.metadata` file, which stores the topic ID in a partition directory.
 //!
-//! A topic that is deleted and made again has another id, so what the directory holds can be told
-//! from what it should hold. Kafka's version 0: two lines, the last one without an end.
+//! A recreated topic has a new ID, which makes stale directories detectable. The format is Kafka's version 0: two
+//! lines, without a final newline.
 //!
-//! The file is written when the directory is made, and synced before anything in the directory is
-//! acknowledged as durable. So after an unclean stop a directory without it, or with a blank one, and
-//! without a recovery point holds nothing that was promised, and may be that of any topic there ever
-//! was of this name.
+//! The file is written when the directory is created, and fsynced before any record is acknowledged as durable. After
+//! an unclean shutdown, a directory with a missing or blank file and no recovery point therefore holds no durably
+//! acknowledged records, and may belong to any earlier topic of that name.
 
 use std::io;
 use std::path::Path;
@@ -16,15 +15,16 @@ use thiserror::Error;
 
 use crate::fs::{Fs, OpenMode, read_file, replace_file, write_whole};
 
+/// The name of the file.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
 const FILE_BYTES_MAX: u64 = 4096;
 
-/// Why a `partition.metadata` cannot be read.
+/// An error reading a `partition.metadata` file.
 #[derive(Debug, Error)]
 pub enum PartitionMetadataError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// Nothing, or zeros: its bytes were never written, or went with the power.
+    /// The file is empty or all zeros: it was never written, or was lost in a power failure.
     #[error("blank")]
     Blank,
     #[error("malformed: '{text}'")]
@@ -33,12 +33,15 @@ pub enum PartitionMetadataError {
     UnknownVersion { version: i32 },
 }
 
-/// Content of the file for a topic.
+/// Returns the contents of the file for a topic.
 pub fn encode(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// The topic id in the content of the file.
+/// Parses the topic ID from the contents of the file.
+///
+/// # Errors
+/// Fails if the file is blank or malformed, or its version is not 0.
 pub fn decode(file: &[u8]) -> Result<Uuid, PartitionMetadataError> {
     if file.iter().all(|byte| *byte == 0) {
         return Err(PartitionMetadataError::Blank);
@@ -58,7 +61,10 @@ pub fn decode(file: &[u8]) -> Result<Uuid, PartitionMetadataError> {
         .ok_or_else(malformed)
 }
 
-/// The topic id in the partition directory `dir`; `None` without the file.
+/// Reads the topic ID of the partition directory `dir`. Returns `None` if the file is missing.
+///
+/// # Errors
+/// An I/O error, or an error of [`decode`].
 pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Uuid>, PartitionMetadataError> {
     match read_file(fs, &dir.join(PARTITION_METADATA_FILE), FILE_BYTES_MAX) {
         Ok(bytes) => decode(&bytes).map(Some),
@@ -67,19 +73,27 @@ pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Uuid>, PartitionMetadataEr
     }
 }
 
-/// Writes the file. It is not synced: a new partition costs no sync before its first durable
-/// append, which calls [`sync`].
+/// Writes the file without an fsync. The partition's first durable append calls [`sync`].
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn write(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     let file = fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::Create)?;
     write_whole(&*file, encode(topic_id).as_bytes())
 }
 
-/// Writes the file, durably, for a directory that may hold what is durable already.
+/// Durably writes the file, for a directory that may already hold durable records.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn adopt(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     replace_file(fs, &dir.join(PARTITION_METADATA_FILE), encode(topic_id).as_bytes())
 }
 
-/// Makes the bytes of the file durable, if it is there.
+/// Fsyncs the file if it exists.
+///
+/// # Errors
+/// Returns any other I/O error.
 pub fn sync(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     match fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite) {
         Ok(file) => file.sync_data(),

@@ -1,8 +1,8 @@
-//! The file `barnabas-sealed` in a partition's directory: size and CRC-32C of every file of its
-//! sealed segments. Ours alone; Kafka passes it over.
+//! The `barnabas-sealed` file of a partition: the size and CRC-32C of every file of its sealed segments. Kafka ignores
+//! this file.
 //!
-//! Kafka's own checksums leave out the offset, the length and the leader epoch of a batch, and all
-//! indexes. These sums cover every byte, so that damage there is found too.
+//! Kafka's batch checksum excludes the base offset, the length and the leader epoch, and indexes have none. These
+//! checksums cover every byte.
 //!
 //! ```text
 //! barnabas-sealed 1
@@ -11,16 +11,15 @@
 //! crc 76543210
 //! ```
 //!
-//! The last line is the CRC-32C of what stands before it.
+//! The last line is the CRC-32C of everything before it.
 //!
-//! The sums are advisory until they are written: they are computed after the segment was sealed, by
-//! a thread that nobody waits for (see [`crate::inspect::scrub`]), and a file without a line is simply
-//! not covered. What may never be is a line that is older than the file. So:
+//! A background thread computes the checksums after a segment is sealed (see [`crate::inspect::scrub`]). A file without
+//! an entry is not covered, which is allowed; a stale entry is not. Therefore:
 //!
-//! - whoever changes or replaces a sealed file forgets its line first, durably
-//!   ([`SealedFiles::forget`]), and holds the guard until the log's row of segments has changed;
-//! - a line is added under the same lock, for a segment that is still in the row and still sealed;
-//! - what is removed for good needs no care: lines without files mean nothing.
+//! - Code that changes or replaces a sealed file first durably removes its entry ([`SealedFiles::invalidate`]),
+//!   and holds the guard until the log's segment list is updated.
+//! - An entry is added under the same lock, and only if the segment is still in the log and still sealed.
+//! - Deleting a segment needs no update, because entries without a file are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -36,29 +35,29 @@ use crate::files::names::{SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
 use crate::fs::{Fs, read_file, replace_file};
 
-/// File name in a partition's directory.
+/// The name of the file in a partition directory.
 pub const SEALED_SUMS_FILE: &str = "barnabas-sealed";
 const HEAD: &str = "barnabas-sealed ";
 const VERSION: u32 = 1;
 const CRC_WORD: &str = "crc ";
-/// Far more than the segments of one partition can need.
+/// Far more than any partition needs.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// What a sealed file was when it was sealed.
+/// The size and checksum of a sealed file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileSum {
     pub bytes: u64,
-    /// CRC-32C of all of them.
+    /// CRC-32C of the whole file.
     pub crc: u32,
 }
 
-/// The sums of one partition's sealed files, by file name.
+/// The checksums of one partition's sealed files, by file name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealedSums {
     files: BTreeMap<String, FileSum>,
 }
 
-/// Why the file cannot be used.
+/// An error reading a `barnabas-sealed` file.
 #[derive(Debug, Error)]
 pub enum SealedSumsError {
     #[error(transparent)]
@@ -72,7 +71,10 @@ pub enum SealedSumsError {
 }
 
 impl SealedSums {
-    /// The sums in the partition directory `dir`; none without the file.
+    /// Reads the checksums of the partition directory `dir`. A missing file has none.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or invalid.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, SealedSumsError> {
         match read_file(fs, &dir.join(SEALED_SUMS_FILE), FILE_BYTES_MAX) {
             Ok(bytes) => Self::decode(&bytes),
@@ -81,37 +83,42 @@ impl SealedSums {
         }
     }
 
-    /// Replaces the file, durably.
+    /// Durably replaces the file.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
         replace_file(fs, &dir.join(SEALED_SUMS_FILE), self.encode().as_bytes())
     }
 
+    /// Returns the checksum of the file `name`.
     pub fn get(&self, name: &str) -> Option<FileSum> {
         self.files.get(name).copied()
     }
 
+    /// Returns whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty()
     }
 
-    /// File names and their sums, sorted.
+    /// Returns the file names and checksums, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, FileSum)> {
         self.files.iter().map(|(name, sum)| (name.as_str(), *sum))
     }
 
+    /// Adds or replaces the checksum of the file `name`.
     pub fn set(&mut self, name: String, sum: FileSum) {
         self.files.insert(name, sum);
     }
 
-    /// Keeps the lines of the files that `keep` accepts by their segment's base offset. Returns
-    /// whether any went.
+    /// Retains the entries whose segment base offset satisfies `keep`. Returns whether any were removed.
     pub fn retain(&mut self, keep: impl Fn(i64) -> bool) -> bool {
         let before = self.files.len();
         self.files.retain(|name, _| segment_of(name).is_some_and(&keep));
         self.files.len() < before
     }
 
-    /// Content of the file.
+    /// Returns the contents of the file.
     pub fn encode(&self) -> String {
         let mut text = format!("{HEAD}{VERSION}\n");
         for (name, sum) in &self.files {
@@ -123,7 +130,10 @@ impl SealedSums {
         text
     }
 
-    /// Reads what [`Self::encode`] wrote.
+    /// Parses a file written by [`Self::encode`].
+    ///
+    /// # Errors
+    /// Fails if the file is malformed, has a newer version or fails its checksum.
     pub fn decode(file: &[u8]) -> Result<Self, SealedSumsError> {
         let text = String::from_utf8_lossy(file);
         let malformed = |number: usize, text: &str| SealedSumsError::Malformed {
@@ -173,18 +183,21 @@ fn hex(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 16).ok().filter(|_| is_ours)
 }
 
-/// The base offset of the segment that a file belongs to.
+/// Returns the base offset of the segment that a file belongs to.
 fn segment_of(name: &str) -> Option<i64> {
     SEGMENT_SUFFIXES.iter().find_map(|suffix| base_offset(name, suffix))
 }
 
-/// Sums a file up as it is now.
+/// Computes the current checksum of a file.
 pub(crate) fn sum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileSum> {
     let (bytes, crc) = WindowReader::open(fs, path)?.with_sum().finish_sum()?;
     Ok(FileSum { bytes, crc })
 }
 
-/// The sums of the files that a segment has now.
+/// Computes the checksums of a segment's existing files.
+///
+/// # Errors
+/// Fails if one of them cannot be read.
 pub fn sum_segment(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<Vec<(String, FileSum)>> {
     let mut sums = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
@@ -198,15 +211,15 @@ pub fn sum_segment(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<Vec<(String
     Ok(sums)
 }
 
-/// What the logs of one log directory and its scrub share.
+/// State shared between the logs of one log directory and its scrubber.
 #[derive(Debug, Default)]
 pub(crate) struct SealedFiles {
-    /// Held by whoever writes `barnabas-sealed`, or changes what it speaks of; both are rare and
-    /// short. Taken before a log's writer.
+    /// Held while writing `barnabas-sealed` or changing a file that it covers; both are rare and brief. Taken before a
+    /// log's writer lock.
     lock: Mutex<()>,
-    /// Segments that were sealed and are not summed up yet, by their base offsets.
+    /// Base offsets of the sealed segments that have no checksums yet.
     due: Mutex<BTreeMap<TopicPartition, Vec<i64>>>,
-    /// Files that were found damaged.
+    /// Files that were found to be corrupt.
     damaged: Mutex<BTreeSet<PathBuf>>,
 }
 
@@ -215,9 +228,8 @@ impl SealedFiles {
         self.lock.lock()
     }
 
-    /// Forgets the lines of the segments in `dir` that `is_changed` accepts, by base offset,
-    /// before their files are changed. The caller drops the guard when the log knows the new files.
-    /// A file that cannot be understood goes as a whole: it is made anew.
+    /// Removes the entries of the segments in `dir` whose base offset satisfies `is_changed`, before their files
+    /// change. The caller holds the guard until the log uses the new files. An invalid checksum file is reset.
     pub(crate) fn forget(
         &self,
         fs: &dyn Fs,
@@ -229,7 +241,7 @@ impl SealedFiles {
         Ok(guard)
     }
 
-    /// Segments of this partition were sealed: their sums are due. Costs the caller nothing.
+    /// Queues newly sealed segments for checksumming, without any I/O.
     pub(crate) fn sealed(&self, partition: &TopicPartition, bases: impl Iterator<Item = i64>) {
         self.due.lock().entry(partition.clone()).or_default().extend(bases);
     }
@@ -238,12 +250,12 @@ impl SealedFiles {
         mem::take(&mut *self.due.lock())
     }
 
-    /// Notes a damaged file. Returns whether it was not known.
+    /// Records a corrupt file. Returns whether it is new.
     pub(crate) fn note_damaged(&self, file: &Path) -> bool {
         self.damaged.lock().insert(file.to_owned())
     }
 
-    /// Forgets damaged files that are gone.
+    /// Drops the corrupt files that no longer exist.
     pub(crate) fn retain_damaged(&self, is_there: impl Fn(&Path) -> bool) {
         self.damaged.lock().retain(|file| is_there(file));
     }
@@ -253,7 +265,7 @@ impl SealedFiles {
     }
 }
 
-/// [`SealedFiles::forget`] for a log that is being opened: nobody else knows it yet.
+/// Like [`SealedFiles::invalidate`], without the lock, for a log that is being opened and is not shared yet.
 pub(crate) fn forget(fs: &dyn Fs, dir: &Path, is_changed: impl Fn(i64) -> bool) -> io::Result<()> {
     match SealedSums::read(fs, dir) {
         Ok(mut sums) => {

@@ -1,8 +1,7 @@
-//! A file system that fails by rule, around another one.
+//! A file system wrapper that injects faults.
 //!
-//! A [`Rule`] names an operation, a part of the path and which occurrence fails and how. Tests
-//! count with it too: [`FaultyFs::count`] says how often an operation has been asked for; and they look
-//! at what is going on at a sync ([`FaultyFs::at_each_sync`]).
+//! A [`FaultRule`] selects an operation, a path substring and the occurrences that fail. Tests also use the wrapper to
+//! count operations ([`FaultyFs::count`]) and to inspect state at each fsync ([`FaultyFs::on_each_sync`]).
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -28,45 +27,45 @@ pub enum Op {
     Remove,
 }
 
-/// What happens instead of the operation.
+/// A fault that replaces an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// EIO; nothing is done.
+    /// Fails with EIO.
     Io,
-    /// ENOSPC; nothing is done.
+    /// Fails with ENOSPC.
     NoSpace,
-    /// EMFILE; nothing is done.
+    /// Fails with EMFILE.
     NoDescriptor,
-    /// A write writes only this many bytes, and says so.
+    /// A write succeeds for only this many bytes.
     ShortWrite(usize),
-    /// A write writes this many bytes, the next one gets ENOSPC.
+    /// A write succeeds for only this many bytes, and the next one fails with ENOSPC.
     ShortWriteThenNoSpace(usize),
 }
 
-/// When a fault happens.
+/// A rule that selects the operations that fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub op: Op,
-    /// The operation's path must contain this; empty: any path.
+    /// A substring of the operation's path. The empty string matches every path.
     pub path_contains: String,
-    /// Matching operations that are still let through.
+    /// Number of matching operations that succeed first.
     pub skip: usize,
-    /// Matching operations that fail after that.
+    /// Number of matching operations that fail after that.
     pub times: usize,
     pub fault: Fault,
 }
 
 impl Rule {
-    /// The next `times` operations of this kind fail, wherever they are.
+    /// Returns a rule that fails the next `times` operations of this kind, on any path.
     pub fn next(op: Op, times: usize, fault: Fault) -> Self {
         Self { op, path_contains: String::new(), skip: 0, times, fault }
     }
 }
 
-/// Called before a sync.
+/// A callback that runs before each fsync.
 type Watcher = Arc<dyn Fn() + Send + Sync>;
 
-/// A file system that fails by rule; clones share the rules.
+/// A file system that injects faults. Clones share the rules.
 #[derive(Clone)]
 pub struct FaultyFs {
     inner: Arc<dyn Fs>,
@@ -87,25 +86,27 @@ struct Rules {
 }
 
 impl FaultyFs {
+    /// Wraps `inner`, initially without rules.
     pub fn new(inner: Arc<dyn Fs>) -> Self {
         Self { inner, rules: Arc::default(), watcher: Arc::default() }
     }
 
+    /// Adds a rule.
     pub fn add(&self, rule: Rule) {
         self.rules.lock().rules.push(rule);
     }
 
-    /// `watcher` is called before each sync of a file or a directory.
+    /// Calls `watcher` before each fsync of a file or directory.
     pub fn at_each_sync(&self, watcher: impl Fn() + Send + Sync + 'static) {
         *self.watcher.lock() = Some(Arc::new(watcher));
     }
 
-    /// From now on nothing fails.
+    /// Removes all rules.
     pub fn heal(&self) {
         self.rules.lock().rules.clear();
     }
 
-    /// How often `op` has been asked for, failed ones included.
+    /// Returns how often `op` was called, including failed calls.
     pub fn count(&self, op: Op) -> usize {
         let rules = self.rules.lock();
         rules.counts.iter().find(|(counted, _)| *counted == op).map_or(0, |(_, count)| *count)
@@ -113,7 +114,7 @@ impl FaultyFs {
 
     fn check(&self, op: Op, path: &Path) -> io::Result<()> {
         if matches!(op, Op::SyncData | Op::SyncDir | Op::SyncAll) {
-            // Called without the lock: it may use this file system.
+            // Release the lock first, because the callback may use this file system.
             let watcher = self.watcher.lock().clone();
             if let Some(watcher) = watcher {
                 watcher();
@@ -214,7 +215,7 @@ impl Fs for FaultyFs {
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         let mut space = self.inner.space(path)?;
-        // A rule that names a directory is about its disk only.
+        // A rule for a directory affects only that directory's disk.
         let dir = format!("{}/", path.display());
         let is_here =
             |part: &str| !part.starts_with('/') || dir.contains(part) || part.starts_with(&dir);

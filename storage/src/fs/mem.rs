@@ -1,16 +1,15 @@
-//! A file system in memory that knows what a power cut would leave.
+//! An in-memory file system that simulates power failures.
 //!
-//! Every file has the bytes that readers see, the bytes of its last `sync_data`, and the writes
-//! between the two; every directory has the same of its names. A power cut
-//! ([`MemFs::crash`], [`MemFs::cut_power`]) keeps what was synced, and of the rest what the disk
-//! happened to do: any sector, any length, the first of the names. Handles that were open before
-//! the cut go on working on files that nobody else sees any more, as a dead process's would.
+//! Each file tracks its visible contents, its contents at the last `sync_data`, and the writes in between. Each
+//! directory does the same for its entries. A power failure ([`MemFs::crash`], [`MemFs::cut_power`]) keeps the synced
+//! state and any part of the rest that a disk might have written: any sectors, any length, and a prefix of the
+//! directory changes. Handles opened before the failure keep working on detached copies.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `file.rs` | the bytes of a file |
-//! | `dir.rs` | the names of a directory |
-//! | `power.rs` | what a power cut keeps |
+//! | `file.rs` | file contents |
+//! | `dir.rs` | directory entries |
+//! | `power.rs` | power failure models |
 
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
@@ -32,17 +31,17 @@ mod tests;
 
 pub use power::{PowerCut, Survivors, Unsynced};
 
-/// What `space` answers: there is no real limit.
+/// The size that `space` reports. It is not enforced.
 const SPACE_BYTES: u64 = 1 << 40;
 
-/// A file system in memory; clones share it.
+/// An in-memory file system. Clones share the same files.
 #[derive(Debug, Clone, Default)]
 pub struct MemFs {
     root: Arc<Mutex<MemDir>>,
     clock: Clock,
 }
 
-/// Numbers the changes of a file system.
+/// A logical clock that orders the changes of a file system.
 #[derive(Debug, Clone, Default)]
 struct Clock(Arc<AtomicU64>);
 
@@ -57,22 +56,23 @@ impl Clock {
 }
 
 impl MemFs {
+    /// Creates an empty file system.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A file system of its own with what readers see in this one, all of it synced.
+    /// Returns an independent, fully synced copy of the visible state.
     pub fn copy(&self) -> Self {
         let root = self.root.lock().left(Path::new("/"), &mut |_, times| times.len());
         Self { root: Arc::new(Mutex::new(root)), clock: self.clock.clone() }
     }
 
-    /// A power cut: only synced bytes under synced names are left.
+    /// Simulates a power failure that loses all unsynced changes.
     pub fn crash(&self) {
         self.cut_power(PowerCut::NothingUnsynced, 0);
     }
 
-    /// A power cut that keeps of the unsynced changes what `survivors` says.
+    /// Simulates a power failure in which `survivors` selects the unsynced changes that persist.
     pub fn cut_power_keeping(&self, survivors: &mut Survivors<'_>) {
         let mut root = self.root.lock();
         *root = root.left(Path::new("/"), survivors);
@@ -91,14 +91,14 @@ impl MemFs {
         Ok(dir)
     }
 
-    /// The directory that holds `path`, and the last name.
+    /// Returns the parent directory of `path` and its final component.
     fn parent(&self, path: &Path) -> io::Result<(Arc<Mutex<MemDir>>, String)> {
         let name = path.file_name().and_then(OsStr::to_str).ok_or(ErrorKind::InvalidInput)?;
         let parent = path.parent().ok_or(ErrorKind::InvalidInput)?;
         Ok((self.dir(parent)?, name.to_owned()))
     }
 
-    /// The directory `name` in `dir`, made if it is not there.
+    /// Returns the subdirectory `name` of `dir`, creating it if needed.
     fn dir_in(&self, dir: &mut MemDir, name: String) -> io::Result<Arc<Mutex<MemDir>>> {
         match dir.get(&name) {
             Some(Node::Dir(there)) => Ok(Arc::clone(there)),
@@ -174,7 +174,7 @@ impl Fs for MemFs {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        // Name by name, as a real one does it: a power cut may leave any of them.
+        // Delete entry by entry like a real file system, so that a power failure can leave some behind.
         for entry in self.list(path)? {
             let path = path.join(&entry.name);
             if entry.is_dir {
@@ -245,7 +245,7 @@ impl Fs for MemFs {
     }
 }
 
-/// The names that a path is made of. Paths with `..` are not used here.
+/// Splits a path into its components. `..` is not supported.
 fn names(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for component in path.components() {

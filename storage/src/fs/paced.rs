@@ -1,4 +1,4 @@
-//! A file system whose reads are slowed down: for work that must not get in the way.
+//! A file system wrapper that throttles reads, for background work.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
-/// Called with the bytes of each read before the next one; it waits, or ends the work by an error.
+/// Called after each read with its size. It may sleep, or return an error to abort the work.
 type Pace = Arc<dyn Fn(usize) -> io::Result<()> + Send + Sync>;
 
-/// Another file system, read slowly. Writes and names go through as they are.
+/// A file system with throttled reads. Other operations pass through.
 #[derive(Clone)]
 pub(crate) struct PacedFs {
     inner: Arc<dyn Fs>,

@@ -1,4 +1,4 @@
-//! The machine's own file system. Linux only.
+//! The operating system's file system. Linux only.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
@@ -13,7 +13,7 @@ use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
-/// `std::fs` and `rustix`.
+/// The real file system, accessed through `std::fs` and `rustix`.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RealFs;
 
@@ -89,7 +89,7 @@ impl Fs for RealFs {
         Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
     }
 
-    /// `syncfs` tells of errors since Linux 5.8.
+    /// `syncfs` reports errors only since Linux 5.8.
     fn can_sync_all(&self) -> bool {
         static CAN: OnceLock<bool> = OnceLock::new();
         *CAN.get_or_init(|| {
@@ -134,8 +134,8 @@ impl File for RealFile {
     }
 
     fn write_out_soon(&self, position: u64, bytes: u64) {
-        // Linux begins to write what is to be dropped from the page cache. What it has not written
-        // yet it does not drop: so bytes are dropped of which this is said long after the write.
+        // DONTNEED makes Linux start writeback of dirty pages without evicting them. Pages that were written back
+        // already are evicted, which happens only if this is called long after the write.
         let _ = fadvise(&self.0, position, NonZeroU64::new(bytes), Advice::DontNeed);
     }
 

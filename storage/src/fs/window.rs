@@ -1,4 +1,4 @@
-//! Files that are too large to be held, read front to back and summed up on the way.
+//! Sequential, buffered reading of large files, with an optional running checksum.
 
 use std::io;
 use std::path::Path;
@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use super::{File, Fs, OpenMode, read_at_most};
 
-/// Reads a file front to back through one window, and may sum it up on the way.
+/// Reads a file sequentially through a sliding window, and optionally computes its CRC-32C.
 ///
-/// Positions that are asked for may go back only within the window.
+/// A read may go backwards only within the current window.
 #[derive(Debug)]
 pub(crate) struct WindowReader {
     file: Arc<dyn File>,
-    /// Where reading ends, though the file may grow meanwhile.
+    /// The position at which reading stops, even if the file grows.
     end: u64,
     window: Vec<u8>,
     window_start: u64,
     sum: Option<Crc>,
 }
 
-/// Bytes that are read at once.
+/// The minimum size of a read.
 pub(crate) const WINDOW_BYTES: usize = 256 << 10;
 
 impl WindowReader {
@@ -42,11 +42,11 @@ impl WindowReader {
         self.window_start + self.window.len() as u64
     }
 
-    /// The `len` bytes at `position`, fewer only at the end of the file.
+    /// Returns `len` bytes at `position`, or fewer at the end of the file.
     pub(crate) fn bytes_at(&mut self, position: u64, len: usize) -> io::Result<&[u8]> {
         let wanted_end = position.saturating_add(len as u64).min(self.end);
         if self.sum.is_none() && position > self.window_end() {
-            // Nothing in between is asked for.
+            // Without a checksum, the bytes in between can be skipped.
             self.window.clear();
             self.window_start = position;
         }
@@ -60,7 +60,7 @@ impl WindowReader {
         Ok(rest.get(..len).unwrap_or(rest))
     }
 
-    /// Drops what lies before `keep_from` and reads on. Returns false at the end.
+    /// Discards the bytes before `keep_from` and reads more. Returns `false` at the end of the file.
     fn slide(&mut self, keep_from: u64, len: usize) -> io::Result<bool> {
         let window_end = self.window_end();
         let dropped = keep_from.min(window_end).saturating_sub(self.window_start) as usize;
@@ -78,13 +78,13 @@ impl WindowReader {
             sum.update(fresh);
         }
         if read < more {
-            // The file was cut since: what is there is all there is.
+            // The file has been truncated since it was opened.
             self.end = self.window_end();
         }
         Ok(read > 0)
     }
 
-    /// Reads what is left and returns the bytes and the CRC-32C of the whole file.
+    /// Reads the rest of the file and returns its size and CRC-32C.
     pub(crate) fn finish_sum(mut self) -> io::Result<(u64, u32)> {
         loop {
             let at = self.window_end();
@@ -96,7 +96,7 @@ impl WindowReader {
     }
 }
 
-/// A CRC-32C that is computed piece by piece.
+/// An incremental CRC-32C.
 #[derive(Clone)]
 pub(crate) struct Crc(crc_fast::Digest);
 
@@ -110,7 +110,7 @@ impl Crc {
     }
 
     pub(crate) fn value(&self) -> u32 {
-        // A CRC of 32 bits, in 64.
+        // `crc_fast` returns the 32-bit value in a `u64`.
         self.0.finalize() as u32
     }
 }

@@ -1,7 +1,7 @@
-//! Reading the batches of files that no log has open: another node's segments, Kafka's metadata.
+//! Reads batches from files that no log has open, such as Kafka's segments and metadata during an import.
 //!
-//! Nothing is written and no index is used. Every batch is checked (length, magic, CRC) before it
-//! is shown; the first that is not whole is an error that names file and position.
+//! It writes nothing and uses no index. Each batch is validated (length, magic, CRC); the first invalid one yields an
+//! error with the file and position.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::fs::{File, Fs, OpenMode, read_exact_at};
 use crate::segment::SegmentError;
 
-/// A file of batches, read from its start to its end.
+/// A sequential reader of a file of batches.
 #[derive(Debug)]
 pub struct BatchFile {
     path: PathBuf,
@@ -23,6 +23,10 @@ pub struct BatchFile {
 }
 
 impl BatchFile {
+    /// Opens the file at `path`.
+    ///
+    /// # Errors
+    /// `Io` if it cannot be opened.
     pub fn open(fs: &dyn Fs, path: &Path) -> Result<Self, SegmentError> {
         let io = |source| SegmentError::Io { path: path.to_owned(), source };
         let file = fs.open(path, OpenMode::Read).map_err(io)?;
@@ -30,7 +34,10 @@ impl BatchFile {
         Ok(Self { path: path.to_owned(), file, len, position: 0 })
     }
 
-    /// The next batch; `None` at the end of the file.
+    /// Returns the next batch, or `None` at the end of the file.
+    ///
+    /// # Errors
+    /// `Corrupt` if the batch is incomplete or invalid; `Io` if the read fails.
     pub fn next_batch(&mut self) -> Result<Option<Batch>, SegmentError> {
         let left = self.len - self.position;
         if left == 0 {
@@ -53,7 +60,7 @@ impl BatchFile {
         Ok(Some(batch))
     }
 
-    /// An error that names the place where the last batch ended.
+    /// Returns a `Corrupt` error at the end of the last batch read.
     pub fn damaged(&self, reason: &dyn std::fmt::Display) -> SegmentError {
         let (path, position) = (self.path.clone(), self.position);
         SegmentError::Corrupt { path, position, reason: reason.to_string() }
@@ -65,7 +72,10 @@ impl BatchFile {
     }
 }
 
-/// The segments in a partition's directory with their base offsets, in order.
+/// Returns the base offsets and paths of the segments in a partition directory, in order.
+///
+/// # Errors
+/// `Io` if the directory cannot be listed.
 pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, PathBuf)>, SegmentError> {
     let io = |source| SegmentError::Io { path: dir.to_owned(), source };
     let mut segments = Vec::new();
@@ -78,7 +88,10 @@ pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, PathBuf)>, SegmentE
     Ok(segments)
 }
 
-/// Shows every batch in a partition's directory, in order.
+/// Calls `visit` for every batch in a partition directory, in order.
+///
+/// # Errors
+/// Returns the first error of a read or of `visit`.
 pub fn scan<E: From<SegmentError>>(
     fs: &dyn Fs,
     dir: &Path,

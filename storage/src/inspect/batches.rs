@@ -1,4 +1,4 @@
-//! The batches of a `.log` file, one after another.
+//! A sequential reader of the batches in a `.log` file.
 
 use std::io;
 use std::path::Path;
@@ -9,42 +9,43 @@ use thiserror::Error;
 
 use crate::fs::{Crc, Fs, WINDOW_BYTES, WindowReader};
 
-/// A batch up to this size is held in memory to look at its records. Larger ones, which no default
-/// of Kafka allows, only have their checksum compared.
+/// The largest batch that is loaded into memory to inspect its records. Larger batches, which no Kafka default allows,
+/// only have their checksum verified.
 pub const BATCH_BYTES_MAX: usize = 128 << 20;
 
-/// Why a file does not go on with a batch.
+/// An error reading the next batch of a file.
 #[derive(Debug, Error)]
 pub enum BatchReadError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The file ends inside a batch, or with nothing but zeros: a write that was not finished.
+    /// The file ends inside a batch, or with only zeros, which indicates an incomplete write.
     #[error("the file ends inside a batch: {0}")]
     Torn(String),
-    /// The bytes are no batch.
+    /// The bytes are not a valid batch.
     #[error("{0}")]
     Corrupt(String),
 }
 
-/// One batch as it was found. Its checksum was compared, nothing else.
+/// A batch as read from a file. Its checksum has been computed; its records are not validated.
 #[derive(Debug)]
 pub struct FoundBatch<'a> {
-    /// Where it begins in the file.
+    /// The position of the batch in the file.
     pub position: u64,
     pub header: BatchHeader,
-    /// The checksum of the bytes; a good batch has this in its header.
+    /// The computed checksum. It equals the header's if the batch is intact.
     pub computed_crc: u32,
-    /// All bytes of the batch, unless there are more than [`BATCH_BYTES_MAX`].
+    /// The whole batch, unless it is larger than [`BATCH_BYTES_MAX`].
     pub view: Option<BatchView<'a>>,
 }
 
 impl FoundBatch<'_> {
+    /// Returns whether the checksum matches.
     pub fn is_valid(&self) -> bool {
         self.header.crc == self.computed_crc
     }
 }
 
-/// Reads a file of batches front to back.
+/// Reads a file of batches sequentially.
 #[derive(Debug)]
 pub struct BatchReader {
     reader: WindowReader,
@@ -52,32 +53,35 @@ pub struct BatchReader {
 }
 
 impl BatchReader {
-    /// Opens the file. It is read up to the length that it has now.
+    /// Opens the file. Bytes appended later are not read.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
     pub fn open(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
         Ok(Self { reader: WindowReader::open(fs, path)?, position: 0 })
     }
 
-    /// The same, summing the whole file up.
+    /// Like `open`, but also computes the checksum of the whole file.
     pub(crate) fn open_with_sum(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
         Ok(Self { reader: WindowReader::open(fs, path)?.with_sum(), position: 0 })
     }
 
-    /// Goes on at `position`, which must be where a batch begins.
+    /// Seeks to `position`, which must be the start of a batch.
     pub fn skip_to(&mut self, position: u64) {
         self.position = position;
     }
 
-    /// Where the next batch begins.
+    /// Returns the position of the next batch.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Length of the file when it was opened.
+    /// Returns the length of the file when it was opened.
     pub fn end(&self) -> u64 {
         self.reader.end()
     }
 
-    /// The next header, without the checksum; `None` at the end. The next call goes on behind it.
+    /// Returns the next position and header, or `None` at the end, and skips the batch without verifying it.
     pub(crate) fn next_header(&mut self) -> Result<Option<(u64, BatchHeader)>, BatchReadError> {
         let position = self.position;
         if position >= self.reader.end() {
@@ -98,10 +102,10 @@ impl BatchReader {
         Ok(Some((position, header)))
     }
 
-    /// The next batch; `None` at the end.
+    /// Returns the next batch, or `None` at the end of the file.
     ///
     /// # Errors
-    /// After an error the position is where the damage is.
+    /// Fails if the batch is unreadable, torn or corrupt. The position is then that of the corruption.
     pub fn next_batch(&mut self) -> Result<Option<FoundBatch<'_>>, BatchReadError> {
         let Some((position, header)) = self.next_header()? else { return Ok(None) };
         let size = header.size();
@@ -113,7 +117,7 @@ impl BatchReader {
         let bytes = self.reader.bytes_at(position, size)?;
         let view = match BatchView::read(bytes) {
             Ok(view) => view,
-            // The file was cut between the two reads.
+            // The file was truncated between the two reads.
             Err(error) => {
                 self.position = position;
                 return Err(BatchReadError::Torn(error.to_string()));
@@ -126,7 +130,7 @@ impl BatchReader {
         Ok(Some(FoundBatch { position, header, computed_crc, view: Some(view) }))
     }
 
-    /// Whether the bytes at `position`, which are no batch, are the rest of an unfinished write.
+    /// Classifies the invalid bytes at `position` as a torn write or as corruption.
     fn explain(&mut self, position: u64, error: BatchError) -> io::Result<BatchReadError> {
         let text = error.to_string();
         Ok(match error {
@@ -150,14 +154,13 @@ impl BatchReader {
         Ok(true)
     }
 
-    /// Reads what is left; bytes and CRC-32C of the whole file, if it was opened to be summed up.
+    /// Reads the rest of the file and returns its size and CRC-32C. Requires `open_with_checksum`.
     pub(crate) fn finish_sum(self) -> io::Result<(u64, u32)> {
         self.reader.finish_sum()
     }
 }
 
-/// The CRC-32C of the bytes of a batch that it covers, read in pieces: for batches that are too
-/// large to be held.
+/// Computes the CRC-32C of a batch in chunks, for batches too large to load.
 fn batch_crc(reader: &mut WindowReader, position: u64, end: u64) -> io::Result<u32> {
     let mut crc = Crc::new();
     let mut at = position + CRC_START as u64;

@@ -1,4 +1,4 @@
-//! What a file of a log directory holds, by its name; and whether a directory is one.
+//! Identifies files by their name, and recognizes log directories.
 
 use std::io;
 use std::path::Path;
@@ -20,21 +20,21 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
-/// The checkpoint files of a log directory: one offset a partition.
+/// The checkpoint files of a log directory that store one offset per partition.
 pub(crate) const OFFSET_CHECKPOINTS: [&str; 4] =
     [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, LOG_START_CHECKPOINT, CLEANER_CHECKPOINT];
 
-/// A file of a log directory or of a partition's, by its name.
+/// The type of a file in a log or partition directory. Segment files carry their base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
-    /// Record batches; the base offset is in the name.
+    /// A segment's record batches.
     Log(i64),
     OffsetIndex(i64),
     TimeIndex(i64),
     TxnIndex(i64),
-    /// The producers as they were at this offset.
+    /// A snapshot of the producer state at this offset.
     ProducerSnapshot(i64),
-    /// A snapshot of Kafka's metadata: record batches as in a log.
+    /// A KRaft metadata snapshot, which contains record batches like a log.
     MetadataSnapshot,
     LeaderEpochs,
     OffsetCheckpoint,
@@ -46,7 +46,7 @@ pub enum FileKind {
 }
 
 impl FileKind {
-    /// What a file of this name holds; `None` for names that mean nothing here.
+    /// Returns the kind of the file `name`, or `None` if the name is unknown.
     pub fn of(name: &str) -> Option<Self> {
         let with = |suffix: &str, kind: fn(i64) -> Self| base_offset(name, suffix).map(kind);
         let by_suffix = with(LOG_SUFFIX, Self::Log)
@@ -69,18 +69,18 @@ impl FileKind {
     }
 }
 
-/// The names in a log directory, or in the directory of one partition.
+/// Lists a log directory or a partition directory.
 ///
 /// # Errors
-/// It cannot be listed, or is neither of the two: then whoever looks has named a wrong path.
+/// Fails if `dir` cannot be listed or is neither of the two.
 pub(crate) fn list_logs(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<DirEntry>> {
     list_with(fs, dir, |entry| is_partition(entry) || FileKind::of(&entry.name).is_some())
 }
 
-/// The names in a log directory.
+/// Lists a log directory.
 ///
 /// # Errors
-/// It cannot be listed, or is none: the directory of one partition is none either.
+/// Fails if `dir` cannot be listed or is not a log directory. A partition directory is rejected too.
 pub(crate) fn list_log_dir(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<DirEntry>> {
     list_with(fs, dir, |entry| is_partition(entry) || entry.name == META_PROPERTIES_FILE)
 }
@@ -89,7 +89,7 @@ fn is_partition(entry: &DirEntry) -> bool {
     entry.is_dir && TopicPartition::from_dir_name(&entry.name).is_some()
 }
 
-/// The names in `dir`, if one of them shows that it is the right one.
+/// Lists `dir` if at least one entry satisfies `is_expected`.
 fn list_with(
     fs: &dyn Fs,
     dir: &Path,
@@ -103,7 +103,7 @@ fn list_with(
     Err(io::Error::new(io::ErrorKind::InvalidInput, what))
 }
 
-/// Kafka's name for one: `<offset in 20 digits>-<epoch in 10>.checkpoint`.
+/// Matches Kafka's snapshot names: `<20-digit offset>-<10-digit epoch>.checkpoint`.
 fn is_metadata_snapshot(name: &str) -> bool {
     let digits = |text: &str, len| text.len() == len && text.bytes().all(|b| b.is_ascii_digit());
     name.strip_suffix(".checkpoint")

@@ -1,6 +1,7 @@
-//! `barnabas storage info`: what a log directory is and holds, without opening it. It reads only,
-//! and little: of each partition the names, the small files, and the end of the last segment. After
-//! an unclean stop that is the end as it will be when the journal has been written back.
+//! `barnabas storage info`: summarizes a log directory without opening its logs.
+//!
+//! For each partition it reads only the file names, the small files and the tail of the last segment. After an unclean
+//! shutdown it reports the log end offsets as they will be after journal replay.
 
 use std::collections::HashMap;
 use std::io;
@@ -29,47 +30,47 @@ use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
-/// A log directory.
+/// A summary of a log directory.
 #[derive(Clone, Debug)]
 pub struct DirInfo {
     pub path: PathBuf,
-    /// None without a `meta.properties` that can be read.
+    /// `None` if `meta.properties` is missing or unreadable.
     pub meta: Option<MetaProperties>,
-    /// The marker of a clean stop, if it is there.
+    /// The clean shutdown marker, if present.
     pub clean: Option<CleanShutdown>,
-    /// The process that uses the directory.
+    /// The ID of the process that has locked the directory.
     pub used_by: Option<i32>,
     pub space: Option<DiskSpace>,
     pub journal: Option<JournalInfo>,
-    /// Our own metadata lies here.
+    /// The directory contains Barnabas's metadata.
     pub has_metadata: bool,
-    /// Metadata of a Kafka lies here.
+    /// The directory contains Kafka's metadata log.
     pub has_kafka_metadata: bool,
     /// Sorted by name.
     pub partitions: Vec<PartitionInfo>,
-    /// What could not be read.
+    /// Messages for the files that could not be read.
     pub problems: Vec<String>,
 }
 
-/// The redo journal, by its first block.
+/// A summary of the journal's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalInfo {
     pub bytes: u64,
     pub version: u32,
-    /// False after a clean stop: nothing in it counts.
+    /// `false` after a clean shutdown, when there is nothing to replay.
     pub is_open: bool,
 }
 
-/// One partition's directory.
+/// A summary of a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionInfo {
     pub partition: TopicPartition,
     pub topic_id: Option<Uuid>,
     pub segments: usize,
-    /// Bytes of the `.log` files.
+    /// Total size of the `.log` files.
     pub bytes: u64,
     pub log_start_offset: i64,
-    /// None if the end cannot be read.
+    /// `None` if the last segment cannot be read.
     pub log_end_offset: Option<i64>,
     pub recovery_point: Option<i64>,
     pub high_watermark: Option<i64>,
@@ -79,7 +80,7 @@ pub struct PartitionInfo {
 /// Describes the log directory `dir`.
 ///
 /// # Errors
-/// It cannot be listed, or is no log directory.
+/// Fails if `dir` cannot be listed or is not a log directory.
 pub fn describe(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<DirInfo> {
     let entries = list_log_dir(&**fs, dir)?;
     let mut problems = Vec::new();
@@ -117,7 +118,7 @@ pub fn describe(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<DirInfo> {
                 info.log_start_offset = info.log_start_offset.max(start);
                 partitions.push(info);
             }
-            // Deleted meanwhile.
+            // The partition was deleted concurrently.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => problems.push(format!("{}: {error}", entry.name)),
         }
@@ -164,8 +165,7 @@ fn describe_partition(
     })
 }
 
-/// Where the segment ends, found from its last index entry on. An unfinished write at its end does
-/// not count.
+/// Returns the segment's end offset by scanning from its last index entry. Ignores a torn write at the end.
 fn log_end(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<i64> {
     let mut reader = BatchReader::open(fs, &path(dir, base, LOG_SUFFIX))?;
     let mut end = base;
@@ -183,7 +183,7 @@ fn last_indexed(fs: &dyn Fs, dir: &Path, base: i64, bytes: u64) -> Option<u64> {
     let mut rows = Rows::open(fs, &index, RowKind::Offset, base).ok()?;
     let mut last = None;
     while let Ok(Some((_, Row::Offset { position, .. }))) = rows.next_row() {
-        // Kafka's indexes end with zeros while they are written.
+        // Kafka preallocates the active segment's indexes with zeros.
         if position == 0 || u64::from(position) >= bytes {
             break;
         }

@@ -1,21 +1,19 @@
-//! Reads `__cluster_metadata-0`, the metadata log of an Apache Kafka node that has stopped.
+//! Reads `__cluster_metadata-0`, the KRaft metadata log of a stopped Apache Kafka node.
 //!
 //! ```text
 //! 00000000000000000123-0000000002.checkpoint   snapshot: everything before offset 123, epoch 2
 //! 00000000000000000000.log                     the log, in segments
 //! ```
 //!
-//! The newest snapshot that is whole (every CRC right, header first, footer last) is read, then the
-//! log from its end on. Snapshots that are not whole are passed over and told of: an older one with
-//! more of the log says the same. The log is read to its end. That is what Kafka itself would take
-//! for committed where this node is the only voter: it leads alone, so what it has written counts.
-//! Where there are other voters the end may not be committed; whoever calls looks at the voters.
+//! The newest complete snapshot (valid CRCs, header first, footer last) is read, followed by the rest of the log.
+//! Incomplete snapshots are skipped and reported, because an older snapshot plus more of the log is equivalent. If the
+//! node is the only voter, Kafka too considers the whole log committed. With other voters the tail may be uncommitted,
+//! so the caller must check the voter set.
 //!
-//! `kafka-storage format` writes the first snapshot, of offset 0; before Kafka 4.1 it was the file
-//! `bootstrap.checkpoint` beside the folder, in whole or in part.
+//! `kafka-storage format` writes the first snapshot, at offset 0. Before Kafka 4.1, all or part of it was in
+//! `bootstrap.checkpoint` next to the directory.
 //!
-//! Nothing is ever written here. A gap or damage in the log is an error: after a clean stop there
-//! is none.
+//! This module never writes. A gap or corruption in the log is an error, as a clean shutdown leaves neither.
 
 use std::path::{Path, PathBuf};
 
@@ -32,13 +30,13 @@ use crate::segment::SegmentError;
 const SNAPSHOT_SUFFIX: &str = ".checkpoint";
 const EPOCH_DIGITS: usize = 10;
 
-/// In the metadata log directory; what it says was copied into the log by the first leader.
+/// A file in `metadata.log.dir` whose records the first leader copies into the log.
 const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 
-/// What one batch may grow to; Kafka does not compress them.
+/// Maximum decompressed size of a batch. Kafka does not compress metadata batches.
 const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// Why the metadata cannot be read.
+/// An error reading Kafka's metadata log.
 #[derive(Debug, Error)]
 pub enum KafkaMetadataError {
     #[error(transparent)]
@@ -49,29 +47,32 @@ pub enum KafkaMetadataError {
     Empty(PathBuf),
 }
 
-/// One record, in the order in which it counts.
+/// A record of Kafka's metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum KafkaRecord {
-    /// A fact about the cluster.
+    /// A cluster metadata record.
     Metadata(MetadataRecord),
     /// A control record about the quorum.
     Quorum(QuorumRecord),
 }
 
-/// All that the metadata log says.
+/// The contents of Kafka's metadata log, in replay order.
 #[derive(Debug, Default)]
 pub struct KafkaMetadataLog {
     pub records: Vec<KafkaRecord>,
     /// The offset after the last record.
     pub end_offset: i64,
-    /// Epoch of the last leader that wrote.
+    /// The leader epoch of the last batch.
     pub epoch: i32,
-    /// Snapshots that are not whole, with the reason.
+    /// The errors of the snapshots that were skipped as incomplete.
     pub passed_over: Vec<SegmentError>,
 }
 
 impl KafkaMetadataLog {
-    /// Reads the folder `dir`.
+    /// Reads the metadata log in `dir`.
+    ///
+    /// # Errors
+    /// Fails if the log is empty, unreadable or corrupt, or has a gap.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, KafkaMetadataError> {
         let (snapshots, segments) = (snapshots(fs, dir)?, segments(fs, dir)?);
         let mut log = Self::default();
@@ -96,8 +97,11 @@ impl KafkaMetadataLog {
         Ok(log)
     }
 
-    /// Reads what `kafka-storage format` has left in a metadata log directory. `None` if there is
-    /// nothing of that kind, or if a Kafka has run since: a leader writes to its log at once.
+    /// Reads the records that `kafka-storage format` wrote to `metadata_dir`. Returns `None` if there are none, or if
+    /// Kafka has run since, which a non-empty log shows.
+    ///
+    /// # Errors
+    /// Fails if the log or the bootstrap file is unreadable or corrupt.
     pub fn read_formatted(
         fs: &dyn Fs,
         metadata_dir: &Path,
@@ -117,7 +121,7 @@ impl KafkaMetadataLog {
         Ok((!log.records.is_empty()).then_some(log))
     }
 
-    /// Adds what comes after the end so far. Batches that the snapshot covers are passed over.
+    /// Appends the segment's records from `end_offset` on, skipping those that the snapshot covers.
     fn read_segment(
         &mut self,
         fs: &dyn Fs,
@@ -147,8 +151,8 @@ impl KafkaMetadataLog {
     }
 }
 
-/// The snapshots by the offset and epoch in their names, in order. Unfinished ones
-/// (`.checkpoint.part`) and deleted ones have other names.
+/// Returns the end offset, epoch and path of each snapshot, in order. Partial (`.checkpoint.part`) and deleted
+/// snapshots do not match.
 fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, i32, PathBuf)>, SegmentError> {
     let io = |source| SegmentError::Io { path: dir.to_owned(), source };
     let mut snapshots = Vec::new();
@@ -165,7 +169,7 @@ fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, i32, PathBuf)>, Segmen
     Ok(snapshots)
 }
 
-/// The records of a snapshot that is whole.
+/// Reads the records of a snapshot, which must be complete.
 fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentError> {
     let mut file = BatchFile::open(fs, path)?;
     let mut records = Vec::new();
@@ -182,7 +186,7 @@ fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentEr
     }
 }
 
-/// The records of a batch with their offsets.
+/// Decodes the records of a batch, with their offsets.
 fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(i64, KafkaRecord)>, SegmentError> {
     let view = batch.view();
     let plain =

@@ -1,27 +1,20 @@
-//! `barnabas storage repair`: brings a log directory back to where a start accepts it, when damage
-//! lies in what was durable once.
+//! `barnabas storage repair`: makes a log directory loadable again after durable data was corrupted or lost.
 //!
-//! What is wrong is found as by `barnabas log verify`, in the files as they are when the journal is
-//! written back. Then, for each partition:
+//! It finds problems like `barnabas log verify`, in the files as they will be after journal replay. For each partition:
 //!
-//! - a damaged log is cut at the first damage. What is cut off is kept beside it, as
-//!   `<segment>.log.cut-<position>`; without room to keep it nothing is cut;
-//! - a log that lost all of its segments begins anew at its recovery point, so that no offset is
-//!   given twice;
-//! - a partition whose whole folder is missing is forgotten by the checkpoints;
-//! - a damaged file that the log tells everything of (indexes, snapshots, leader epochs, sums,
-//!   checkpoints) is removed: the next start makes it anew;
-//! - what cannot be mended here is listed and left.
+//! - A corrupt log is truncated at the first corruption. The removed bytes are saved as
+//!   `<segment>.log.cut-<position>`; if there is no space for them, nothing is truncated.
+//! - A log that lost all segments restarts at its recovery point, so that no offset is reused.
+//! - A partition whose directory is missing is removed from the checkpoints.
+//! - A corrupt derived file (index, snapshot, leader epochs, checksums, checkpoint) is deleted and rebuilt at the
+//!   next startup.
+//! - Anything else is reported and left unchanged.
 //!
-//! The directory is locked, so neither a broker nor Kafka is at work in it. The order survives a
-//! crash at any step: first the marker of the clean stop goes and the recovery points are lowered,
-//! so that a start judges the log anew; then bytes are kept, durably; then they are cut off. Done
-//! again, a repair goes on where it stopped.
+//! The directory is locked against Barnabas and Kafka. The steps are crash-safe: first the clean shutdown marker is
+//! deleted and the recovery points are lowered, so that the next startup recovers the log; then the removed bytes are
+//! saved durably; then the log is truncated. An interrupted repair can be run again.
 //!
-//! | file | holds |
-//! |---|---|
-//! | `plan.rs` | what would be done |
-//! | `apply.rs` | doing it |
+//! `plan.rs` computes the repair and `apply.rs` performs it.
 
 mod apply;
 mod plan;
@@ -44,7 +37,7 @@ use crate::fs::Fs;
 use crate::inspect::verify::Damage;
 use crate::journal::{Journal, JournalError};
 
-/// Why a directory cannot be repaired. Every text is one sentence.
+/// An error planning or applying a repair.
 #[derive(Debug, Error)]
 pub enum RepairError {
     #[error("{} is not a log directory: it has no {META_PROPERTIES_FILE}", .0.display())]
@@ -59,69 +52,62 @@ pub enum RepairError {
     NoRoom(PathBuf),
 }
 
-/// A directory that is locked, and what has to be done to it.
+/// A repair plan for a locked log directory.
 #[derive(Debug)]
 pub struct Repair {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
-    /// Partitions that something has to be done to, by name.
+    /// The partitions that need a repair.
     pub partitions: Vec<PartitionRepair>,
-    /// Files of the directory itself that are to be removed.
+    /// Files to delete from the log directory itself.
     pub files: Vec<Removal>,
-    /// What is wrong and stays so.
+    /// Problems that the repair cannot fix.
     pub left: Vec<Damage>,
     _lock: DirLock,
 }
 
-/// What has to be done to one partition.
+/// The repair plan for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRepair {
     pub partition: TopicPartition,
     pub path: PathBuf,
     pub log: Option<LogRepair>,
-    /// Files that are made anew.
+    /// Files to delete, which the next startup rebuilds.
     pub files: Vec<Removal>,
 }
 
-/// What has to be done to a log.
+/// The repair of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRepair {
+    /// The log is corrupt and is truncated.
     Cut(Cut),
-    /// The log ends at `end`, and was durable up to the end of `lost` once.
-    Accept {
-        end: i64,
-        lost: Range<i64>,
-    },
-    /// It has no segments left: it begins anew at the end of `lost`.
-    BeginAnew {
-        lost: Range<i64>,
-    },
-    /// Its folder is missing: what the checkpoints say of it is forgotten, and if it still has a
-    /// topic it begins anew at offset 0.
-    Forget {
-        checkpoint: &'static str,
-        end: i64,
-    },
+    /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
+    Accept { end: i64, lost: Range<i64> },
+    /// The log has no segments and restarts at the end of `lost`.
+    BeginAnew { lost: Range<i64> },
+    /// The partition directory is missing, so its checkpoint entries are removed. If the topic still exists, the log
+    /// restarts at offset 0.
+    Forget { checkpoint: &'static str, end: i64 },
 }
 
-/// Where a log is cut off, and what goes.
+/// The planned truncation of a corrupt log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Where the log ends afterwards.
+    /// The log end offset after the truncation.
     pub offset: i64,
-    /// The damaged segment, and where in its file the damage begins.
+    /// The corrupt segment. The corruption starts at `position`.
     pub segment: PathBuf,
     pub position: u64,
     pub why: String,
-    /// Segments behind it, whole.
+    /// The later segments, which are removed entirely.
     pub later: Vec<PathBuf>,
-    /// Bytes of all that goes.
+    /// Total number of bytes removed.
     pub bytes: u64,
-    /// Offsets that are lost, as far as is known.
+    /// The offsets known to be lost.
     pub lost: Range<i64>,
 }
 
-/// A file that is to be removed.
+/// A file to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
     pub path: PathBuf,
@@ -129,7 +115,10 @@ pub struct Removal {
 }
 
 impl Repair {
-    /// Locks `dir` and finds out what has to be done. Nothing is changed, but for the `.lock` file.
+    /// Locks `dir` and plans the repair. Modifies nothing except the `.lock` file.
+    ///
+    /// # Errors
+    /// Fails if `dir` is not a log directory, is in use or unreadable, or has an unusable journal.
     pub fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, RepairError> {
         let failed = |source| RepairError::Io { path: dir.to_owned(), source };
         if !fs.exists(&dir.join(META_PROPERTIES_FILE)).map_err(failed)? {
@@ -143,15 +132,17 @@ impl Repair {
         Ok(Self { fs: Arc::clone(fs), dir: dir.to_owned(), partitions, files, left, _lock: lock })
     }
 
-    /// Whether nothing is to be done.
+    /// Returns whether there is nothing to repair.
     pub fn is_nothing(&self) -> bool {
         self.partitions.is_empty() && self.files.is_empty()
     }
 
-    /// Does it. `done` is told of each partition, with the files that keep what was cut off.
+    /// Applies the plan. Calls `on_repaired` for each partition, with the files that hold the removed bytes.
     ///
-    /// What the journal holds is written back first, as a start would do it, and the journal closed:
-    /// it must not fill up again what is cut. The plan counts on that.
+    /// The plan assumes that the journal is first replayed and closed, so that it cannot restore truncated data later.
+    ///
+    /// # Errors
+    /// Fails on an I/O or journal error, or if there is no space to save the removed bytes.
     pub fn apply(
         &self,
         done: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),

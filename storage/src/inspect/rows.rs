@@ -1,4 +1,4 @@
-//! The entries of the three kinds of indexes, one after another.
+//! A sequential reader of offset, time and transaction index entries.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::files::fields::Fields;
 use crate::fs::{Fs, WindowReader};
 
-/// Which index a file is.
+/// The type of an index file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowKind {
     Offset,
@@ -15,7 +15,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    /// Bytes of an entry.
+    /// Returns the size of an entry in bytes.
     pub const fn bytes(self) -> usize {
         match self {
             Self::Offset => 8,
@@ -25,12 +25,12 @@ impl RowKind {
     }
 }
 
-/// One entry, with absolute offsets.
+/// An index entry, with absolute offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// The batch that begins at `position` ends with `offset`.
+    /// The batch at `position` has the last offset `offset`.
     Offset { offset: i64, position: u32 },
-    /// `timestamp` is the largest up to the batch with `offset`.
+    /// `timestamp` is the largest timestamp up to the batch that contains `offset`.
     Time { timestamp: i64, offset: i64 },
     /// An aborted transaction.
     Txn {
@@ -42,7 +42,7 @@ pub enum Row {
     },
 }
 
-/// Reads an index file front to back.
+/// Reads an index file sequentially.
 #[derive(Debug)]
 pub struct Rows {
     reader: WindowReader,
@@ -52,23 +52,29 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Opens the index of the segment with this base offset.
+    /// Opens an index of the segment with this base offset.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
     pub fn open(fs: &dyn Fs, path: &Path, kind: RowKind, base_offset: i64) -> io::Result<Self> {
         let reader = WindowReader::open(fs, path)?;
         Ok(Self { reader, kind, base_offset, position: 0 })
     }
 
-    /// Length of the file when it was opened.
+    /// Returns the length of the file when it was opened.
     pub fn end(&self) -> u64 {
         self.reader.end()
     }
 
-    /// Bytes behind the last whole entry. A good file has none.
+    /// Returns the number of bytes after the last complete entry, which is 0 in a valid file.
     pub fn excess(&self) -> u64 {
         self.end() % self.kind.bytes() as u64
     }
 
-    /// The next entry and where it begins; `None` when no whole one is left.
+    /// Returns the position and contents of the next complete entry, if any.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
     pub fn next_row(&mut self) -> io::Result<Option<(u64, Row)>> {
         let (position, kind, base) = (self.position, self.kind, self.base_offset);
         let bytes = self.reader.bytes_at(position, kind.bytes())?;
@@ -88,8 +94,8 @@ impl Rows {
         Ok(row.map(|row| (position, row)))
     }
 
-    /// Whether nothing but zeros follows from `position` on: Kafka makes the indexes of the segment
-    /// that it writes to larger than they are, and cuts them at a clean stop.
+    /// Returns whether only zeros follow from `position`. Kafka preallocates the active segment's indexes and trims
+    /// them on a clean shutdown.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -111,7 +117,7 @@ impl Fields<'_> {
         self.take().map(u32::from_be_bytes)
     }
 
-    /// An offset that is kept relative to the segment's base offset, as a signed number.
+    /// Reads an offset stored as an `i32` relative to the segment's base offset.
     fn offset(&mut self, base: i64) -> Option<i64> {
         let relative = self.take().map(i32::from_be_bytes)?;
         Some(base.saturating_add(i64::from(relative)))

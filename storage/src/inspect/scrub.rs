@@ -1,19 +1,16 @@
-//! The slow pass over all sealed files, and the sums that it compares them with.
+//! The scrubber, which checksums newly sealed files and periodically verifies all of them.
 //!
-//! One thread a node, with three rules: it never gets in the way, it never changes a log, and it
-//! says each damage once.
+//! It is one thread per node. It never blocks other work, never modifies a log, and reports each corrupt file once.
 //!
-//! - What was just sealed is summed up within about a second, from the page cache. The sync thread
-//!   only leaves a note: a segment of a gigabyte takes a tenth of a second to sum up, and nobody
-//!   waits for that.
-//! - Every `barnabas.scrub.interval.ms` all sealed files are read at
-//!   `barnabas.scrub.bytes.per.second`, and compared with their sums in `barnabas-sealed`. What has
-//!   none (Kafka wrote it, or the process ended before it was summed up) is compared with what
-//!   Kafka's own checksums tell, and gets its sums if it is good.
-//! - Damage is logged with file and position, counted ([`LogManager::damaged_files`]), and left as
-//!   it is. `barnabas log verify` tells what helps.
+//! - A newly sealed segment is checksummed within about a second, from the page cache. The sync thread only queues
+//!   it, because checksumming a gigabyte takes about 100 ms.
+//! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
+//!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
+//!   is verified with its batch CRCs and gets an entry if it is intact.
+//! - Corruption is logged with file and position and counted (`LogManager::damaged_files`), but not repaired.
+//!   `barnabas log verify` suggests a remedy.
 //!
-//! Between passes the thread wakes once a second to look whether anything was sealed.
+//! Between passes the thread checks for newly sealed segments once per second.
 
 use std::collections::VecDeque;
 use std::io;
@@ -35,25 +32,25 @@ use crate::log_manager::LogManager;
 use crate::segment::Segment;
 
 const TICK: Duration = Duration::from_secs(1);
-/// The first pass waits until the start of a node is long over.
+/// Delays the first pass until well after startup.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(3600);
 
-/// How often and how fast to read everything.
+/// The interval and read rate of the scrubber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubConfig {
-    /// From the end of one pass to the next; `None`: never.
+    /// Time from the end of one pass to the start of the next. `None` disables the passes.
     pub interval: Option<Duration>,
     pub bytes_per_second: u64,
 }
 
 impl ScrubConfig {
-    /// How long to wait after having read so many bytes.
+    /// Returns how long to sleep after reading `bytes`.
     fn pause_after(&self, bytes: usize) -> Duration {
         Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)
     }
 }
 
-/// Runs the scrub until it is dropped.
+/// A handle that stops the scrubber thread when it is dropped.
 #[derive(Debug)]
 pub struct Scrubber {
     stop: Arc<Stop>,
@@ -61,7 +58,10 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// Starts the thread. It keeps nothing of the manager alive.
+    /// Starts the thread, which holds only a weak reference to `manager`.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be spawned.
     pub fn start(manager: &Arc<LogManager>, config: ScrubConfig) -> io::Result<Self> {
         let stop = Arc::new(Stop::default());
         let scrub = Scrub { manager: Arc::downgrade(manager), stop: Arc::clone(&stop), config };
@@ -74,13 +74,13 @@ impl Drop for Scrubber {
     fn drop(&mut self) {
         self.stop.set();
         if let Some(thread) = self.thread.take() {
-            // It catches the panics of what it runs.
+            // The thread catches the panics of its work.
             let _ = thread.join();
         }
     }
 }
 
-/// Ends waits.
+/// A stop flag that interrupts sleeps.
 #[derive(Debug, Default)]
 struct Stop {
     wanted: Mutex<bool>,
@@ -97,7 +97,7 @@ impl Stop {
         *self.wanted.lock()
     }
 
-    /// Waits that long, or until it is set. Returns whether it is.
+    /// Waits for `time` or until the flag is set. Returns whether it is set.
     fn wait(&self, time: Duration) -> bool {
         let mut wanted = self.wanted.lock();
         if !*wanted {
@@ -130,12 +130,12 @@ impl Scrub {
         }
     }
 
-    /// The manager, while it is open.
+    /// Returns the log manager unless it has been closed.
     fn manager(&self) -> Option<Arc<LogManager>> {
         self.manager.upgrade().filter(|manager| !manager.is_closed())
     }
 
-    /// Sums up what was sealed since the last call. Returns whether there is a manager.
+    /// Checksums the segments sealed since the last call. Returns `false` if the log manager is closed.
     fn sum_what_is_due(&self) -> bool {
         let Some(manager) = self.manager() else { return false };
         for dir in manager.log_dirs() {
@@ -148,7 +148,7 @@ impl Scrub {
         true
     }
 
-    /// Reads everything once.
+    /// Verifies all sealed segments once.
     fn pass(&self) {
         let Some(manager) = self.manager() else { return };
         let logs: VecDeque<TopicPartition> =
@@ -181,7 +181,7 @@ impl Scrub {
             Ok(())
         });
         let found = scrub_segment(&slow, log, segment, next_base);
-        // What was cut off by the stop, or changed meanwhile, says nothing.
+        // The result is meaningless if the scrub was interrupted or the segment changed.
         if self.stop.is_set() || !log.is_sealed(segment) {
             return;
         }
@@ -203,8 +203,8 @@ fn say(log: &Log, damage: &Damage) {
     }
 }
 
-/// Compares the files of one sealed segment with their sums. Without sums it is compared with
-/// Kafka's own checksums, and summed up if it is good.
+/// Compares the files of a sealed segment with their checksums. A segment without checksums is verified with its batch
+/// CRCs and checksummed if it is intact.
 fn scrub_segment(
     fs: &dyn Fs,
     log: &Arc<Log>,
@@ -234,7 +234,7 @@ fn scrub_segment(
     if damaged.is_empty() {
         return Vec::new();
     }
-    // Where it is, if anything else than the sums knows.
+    // Try to locate the corruption with the batch CRCs and index checks.
     let mut found = check_sealed(fs, dir, base, next_base);
     for (file, what) in damaged {
         if !found.iter().any(|damage| damage.file == file) {
@@ -251,7 +251,7 @@ fn name(dir: &Path, base: i64, suffix: &str) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Sums up segments that were just sealed, as they are.
+/// Checksums newly sealed segments without verifying them.
 fn sum_sealed(log: &Arc<Log>, bases: &[i64]) {
     let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
     let summed: Vec<Summed> = sealed
@@ -266,7 +266,7 @@ fn sum_sealed(log: &Arc<Log>, bases: &[i64]) {
 
 type Summed = (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_sums::FileSum)>>);
 
-/// Adds lines for segments that are sealed still, and drops those of segments that are gone.
+/// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn add_sums(log: &Arc<Log>, summed: &[Summed]) {
     if summed.is_empty() {
         return;
@@ -285,7 +285,7 @@ fn add_sums(log: &Arc<Log>, summed: &[Summed]) {
         }
     }
     if let Err(error) = sums.write(&*fs, dir) {
-        // They are advisory: a pass makes up for it.
+        // The checksums are optional, and the next pass adds missing ones.
         tracing::warn!(dir = %dir.display(), %error, "Failed to write the checksums of sealed files");
     }
 }

@@ -1,4 +1,4 @@
-//! What lies in a log directory that no log manager has open, told without changing anything.
+//! A read-only listing of the partitions in a log directory that no log manager has open.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,33 +14,36 @@ use crate::log_manager::folders::{Folder, classify};
 
 const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
 
-/// The folders of one log directory.
+/// The subdirectories of one log directory.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub partitions: Vec<FoundPartition>,
-    /// Copies of partitions that are on their way to another directory.
+    /// Future replicas: copies of partitions that are being moved between log directories.
     pub moving: Vec<PathBuf>,
-    /// Folders that are no partition's. Deleted partitions and the metadata are not among them.
+    /// Unrecognized directories. Excludes deleted partitions and the metadata.
     pub unknown: Vec<PathBuf>,
 }
 
-/// The folder of a partition.
+/// A partition directory.
 #[derive(Debug)]
 pub struct FoundPartition {
     pub partition: TopicPartition,
     pub path: PathBuf,
-    /// As `partition.metadata` tells it.
+    /// The result of reading `partition.metadata`.
     pub topic_id: Result<Option<Uuid>, PartitionMetadataError>,
 }
 
-/// A transaction that has begun in a partition and not ended.
+/// A transaction that is still open in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
 }
 
-/// Looks at the folders in `dir`.
+/// Classifies the subdirectories of `dir`.
+///
+/// # Errors
+/// Fails if `dir` cannot be listed.
 pub fn survey(fs: &dyn Fs, dir: &Path) -> io::Result<Survey> {
     let mut survey = Survey::default();
     for entry in fs.list(dir)?.into_iter().filter(|entry| entry.is_dir) {
@@ -58,8 +61,11 @@ pub fn survey(fs: &dyn Fs, dir: &Path) -> io::Result<Survey> {
     Ok(survey)
 }
 
-/// The open transactions in a partition's folder, from the newest producer snapshot there: after a
-/// clean stop that is one of the log's end.
+/// Returns the open transactions in the partition's newest producer snapshot, which is at the log end offset after a
+/// clean shutdown.
+///
+/// # Errors
+/// Fails if the directory or the snapshot is unreadable, or the snapshot is corrupt.
 pub fn open_transactions(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<OpenTransaction>> {
     let names = fs.list(dir)?;
     let offsets = names.iter().filter(|entry| !entry.is_dir);
@@ -120,7 +126,7 @@ mod tests {
         assert_eq!(survey.unknown, [Path::new("/d/something")]);
     }
 
-    /// One producer, 7, of Kafka's file version 1, with a transaction from this offset on.
+    /// Builds a version 1 snapshot in which producer 7 has a transaction starting at this offset.
     fn snapshot_with(first_offset: i64) -> Vec<u8> {
         let mut body = 1_i32.to_be_bytes().to_vec();
         body.extend(7_i64.to_be_bytes());

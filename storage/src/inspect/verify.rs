@@ -1,32 +1,31 @@
-//! `barnabas log verify`: looks at every byte of a log directory, or of one partition's, and says
-//! what is damaged, where, and what helps. It reads only, and takes no lock.
+//! `barnabas log verify`: checks every byte of a log or partition directory and reports each corruption with its
+//! position and remedy. It is read-only and takes no lock.
 //!
-//! What is checked, and against what:
+//! The checks:
 //!
-//! | file | is compared with |
+//! | file | checked against |
 //! |---|---|
-//! | `.log` | its CRCs; the records' structure; the order of offsets within and between segments |
+//! | `.log` | its CRCs; the record structure; the order of offsets within and between segments |
 //! | `.index`, `.timeindex`, `.txnindex` | the batches of the segment, entry by entry |
-//! | `leader-epoch-checkpoint` | the epoch in each batch |
-//! | `.snapshot` | its own CRC, and the log's range |
-//! | sealed files | their size and CRC in `barnabas-sealed`, where there is one |
-//! | checkpoints, `barnabas-journal` | the range of each log |
-//! | `partition.metadata`, `meta.properties` | their form; one topic has one id |
+//! | `leader-epoch-checkpoint` | the epoch of each batch |
+//! | `.snapshot` | its own CRC and the log's offset range |
+//! | sealed files | their size and CRC in `barnabas-sealed`, if present |
+//! | checkpoints, `barnabas-journal` | the offset range of each log |
+//! | `partition.metadata`, `meta.properties` | their syntax; one ID per topic |
 //!
-//! After an unclean stop the segments are looked at as they will be when the next start has written
-//! back what the journal holds.
+//! After an unclean shutdown, segments are checked as they will be after journal replay.
 //!
-//! Beside a running broker files grow, are replaced and vanish while they are looked at. So the end
-//! of the active segment may be unfinished then, what vanished is passed over, and a damage counts
-//! only if a second look at its partition finds it again.
+//! A running broker appends to, replaces and deletes files during the check. In that case the active segment may end in
+//! a partial write, deleted files are skipped, and a corruption is reported only if a second pass over the partition
+//! confirms it.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `report.rs` | damages, remedies, the report |
-//! | `directory.rs` | a log directory: which folders, checkpoints |
-//! | `partition.rs` | one partition: its row of segments and its small files |
-//! | `segment.rs` | one segment: its batches, and all that must agree with them |
-//! | `indexes.rs`, `transactions.rs` | the three indexes, batch by batch |
+//! | `report.rs` | findings, remedies and the report |
+//! | `directory.rs` | a log directory: subdirectories and checkpoints |
+//! | `partition.rs` | one partition: its segment list and small files |
+//! | `segment.rs` | one segment: its batches and the files derived from them |
+//! | `indexes.rs`, `transactions.rs` | the three indexes |
 
 mod directory;
 mod indexes;
@@ -52,39 +51,39 @@ use crate::journal::{JOURNAL_FILE, JournalError};
 pub use report::{Damage, Remedy, Report};
 pub(crate) use segment::check_sealed;
 
-/// Told now and then how far it is.
+/// A periodic progress update.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress<'a> {
-    /// The partition that is looked at.
+    /// The partition being verified.
     pub partition: &'a Path,
     pub bytes_done: u64,
     pub bytes_total: u64,
 }
 
-/// How to look.
+/// Options for [`verify`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Somebody may be writing here.
+    /// A broker may be writing to the directory.
     pub is_live: bool,
 }
 
-/// What the log directory knows of one partition.
+/// The state that the log directory records for one partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct PartitionFacts {
     recovery_point: Option<i64>,
-    /// How far the journal knows it to be durable.
+    /// The durable end offset according to the journal.
     journal_end: Option<i64>,
     log_start: Option<i64>,
     high_watermark: Option<i64>,
-    /// Offsets before it may be missing: they were compacted.
+    /// Compaction may have left gaps before this offset.
     compacted_up_to: Option<i64>,
-    /// The directory was stopped cleanly and nobody is using it: nothing may be unfinished.
+    /// The directory was shut down cleanly and is not in use, so no write may be incomplete.
     is_clean: bool,
     is_live: bool,
 }
 
 impl PartitionFacts {
-    /// Everything before it was durable once.
+    /// Returns the offset below which all records were durable.
     fn durable_end(&self) -> i64 {
         self.recovery_point.max(self.journal_end).unwrap_or(0)
     }
@@ -96,7 +95,8 @@ type Offsets = HashMap<TopicPartition, i64>;
 /// Verifies `dir`, which is a log directory or the directory of one partition.
 ///
 /// # Errors
-/// `dir` cannot be listed, or is neither of the two, as the folder of our own metadata. Everything else is a part of the report.
+/// Fails if `dir` cannot be listed, is neither of the two, or is Barnabas's metadata directory. All other problems are
+/// part of the report.
 pub fn verify(
     fs: &Arc<dyn Fs>,
     dir: &Path,
@@ -128,8 +128,8 @@ pub fn verify(
     Ok(report)
 }
 
-/// The files as the next start will find them. Beside a running broker nothing is pending: all that
-/// is in the journal is in the partitions' own files.
+/// Returns a view of the files after journal replay. With a running broker nothing needs replay, because the segment
+/// files already contain everything in the journal.
 fn pending(fs: &Arc<dyn Fs>, log_dir: &Path, options: Options, report: &mut Report) -> Pending {
     if options.is_live {
         return Pending::nothing(fs);
@@ -158,7 +158,7 @@ fn pending(fs: &Arc<dyn Fs>, log_dir: &Path, options: Options, report: &mut Repo
     }
 }
 
-/// The log directory that `dir` is, or whose partition it is: where its lock would be.
+/// Returns `dir` if it is a log directory, and otherwise its parent. This is where the lock file is.
 pub fn log_dir_of(fs: &dyn Fs, dir: &Path) -> PathBuf {
     let is_log_dir = fs.exists(&dir.join(crate::files::meta_properties::META_PROPERTIES_FILE));
     match dir.parent() {
@@ -167,7 +167,7 @@ pub fn log_dir_of(fs: &dyn Fs, dir: &Path) -> PathBuf {
     }
 }
 
-/// Counts bytes for the progress.
+/// Counts verified bytes and reports progress.
 struct Meter<'a> {
     progress: &'a mut dyn FnMut(Progress<'_>),
     partition: PathBuf,

@@ -1,5 +1,5 @@
-//! The bytes of the journal: a header, then frames. Big endian; everything begins at a multiple of
-//! [`BLOCK_BYTES`], so that no write touches a page that holds what was promised earlier.
+//! The journal's on-disk format: a header followed by frames, in big-endian byte order. Each starts at a multiple of
+//! [`BLOCK_BYTES`], so that no write touches a page with data that is already durable.
 //!
 //! ```text
 //! header: magic "barnabas-journal" | version u32 | state u32 (0 closed, 1 open) | generation u64
@@ -11,16 +11,17 @@
 //!         | topic | bytes
 //! ```
 //!
-//! Frames of another generation are leftovers of an earlier run. `tail` is the oldest frame that
-//! still counts. Of frames before `bytes from` only the durable ends count: a replay has been done. Whatever is read is taken for hostile: every length is compared with what is there.
+//! Frames of another generation are left over from an earlier run. `tail` is the oldest live frame. Frames before
+//! `bytes from` have been replayed, so only their durable end offsets apply. The decoder checks every length against
+//! the available bytes.
 
 use protocol_codec::Uuid;
 use protocol_codec::records::header::crc32c;
 
-/// Where things may begin, and what is written at least.
+/// The alignment and minimum size of a write.
 pub(super) const BLOCK_BYTES: u64 = 4096;
 pub(super) const FRAME_HEAD_BYTES: usize = 40;
-/// A larger one was not written by us.
+/// Upper bound for a valid frame.
 pub(super) const FRAME_BYTES_MAX: usize = 8 << 20;
 
 const VERSION: u32 = 1;
@@ -31,17 +32,17 @@ const FRAME_MAGIC: u32 = 0x424a_f001;
 /// The first block of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// False after a clean stop: no frame counts.
+    /// `false` after a clean shutdown, when no frame is live.
     pub(super) is_open: bool,
     pub(super) generation: u64,
-    /// The first frame whose bytes may be missing in the partitions' files.
+    /// The first frame whose bytes may be missing from the segments.
     pub(super) bytes_from: u64,
 }
 
-/// Why the first block cannot be used.
+/// An error decoding the journal header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum BadHeader {
-    /// Nothing was ever written, or the very first write was cut off.
+    /// The file was never written, or its first write was interrupted.
     Blank,
     Damaged,
     Newer(u32),
@@ -86,11 +87,11 @@ impl Header {
     }
 }
 
-/// The fixed beginning of a frame.
+/// The fixed-size header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FrameHead {
     pub(super) crc: u32,
-    /// All of the frame without the zeros up to the next block.
+    /// Size of the frame without its padding.
     pub(super) bytes: usize,
     pub(super) entries: u32,
     pub(super) generation: u64,
@@ -99,7 +100,7 @@ pub(super) struct FrameHead {
 }
 
 impl FrameHead {
-    /// `None` if no frame of ours begins here.
+    /// Returns `None` if `bytes` does not start with a valid frame header.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader(bytes);
         if reader.u32()? != FRAME_MAGIC {
@@ -117,14 +118,13 @@ impl FrameHead {
         (fits && head.tail <= head.sequence).then_some(head)
     }
 
-    /// Whether `frame`, all of its bytes, is what was written.
+    /// Returns whether `frame` has the length and checksum in this header.
     pub(super) fn is_whole(&self, frame: &[u8]) -> bool {
         frame.len() == self.bytes && frame.get(8..).is_some_and(|rest| crc32c(rest) == self.crc)
     }
 }
 
-/// Fills in the head of a frame whose entries begin at [`FRAME_HEAD_BYTES`], and adds zeros up to
-/// the next block.
+/// Fills in the header of a frame whose entries start at [`FRAME_HEAD_BYTES`], and pads it to a block boundary.
 pub(super) fn finish_frame(
     frame: &mut Vec<u8>,
     entries: u32,
@@ -150,25 +150,25 @@ pub(super) fn finish_frame(
     frame.resize(in_blocks(frame.len()) as usize, 0);
 }
 
-/// `bytes` rounded up to whole blocks.
+/// Rounds `bytes` up to a multiple of the block size.
 pub(super) fn in_blocks(bytes: usize) -> u64 {
     (bytes as u64).next_multiple_of(BLOCK_BYTES)
 }
 
-/// What an entry is for.
+/// The type of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
     /// Bytes of a segment.
     Bytes = 1,
-    /// Everything before the end offset is durable; no bytes.
+    /// Records a durable end offset, without any bytes.
     Note = 2,
-    /// Earlier entries of segments before the segment base no longer count: their files may have
-    /// been cut or replaced. The end offset is what is durable from now on.
+    /// Invalidates the partition's earlier entries for segments below the segment base, which may be truncated or
+    /// replaced. The end offset is the new durable end offset.
     Forget = 3,
 }
 
-/// What an entry says, beside its bytes.
+/// The header of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryHead<'a> {
     pub(super) kind: Kind,
@@ -185,12 +185,12 @@ pub(super) struct EntryHead<'a> {
 impl EntryHead<'_> {
     const FIXED_BYTES: usize = 64;
 
-    /// Bytes in a frame, with `bytes` of the segment.
+    /// Returns the encoded size of the entry with `bytes` of segment data.
     pub(super) fn size(&self, bytes: usize) -> usize {
         Self::FIXED_BYTES + self.topic.len() + bytes
     }
 
-    /// Adds the entry without its bytes, which the caller adds: as many as it says here.
+    /// Appends the header to `frame`. The caller then appends `bytes` bytes of data.
     pub(super) fn encode(&self, bytes: usize, frame: &mut Vec<u8>) {
         frame.push(self.kind as u8);
         frame.push(self.topic.len() as u8);
@@ -207,8 +207,7 @@ impl EntryHead<'_> {
     }
 }
 
-/// The entries of a frame whose checksum was compared. Ends early, with an error, where they make
-/// no sense.
+/// Decodes the entries of a frame whose checksum has been verified. Fails if they are malformed.
 pub(super) fn entries<'a>(
     head: &FrameHead,
     frame: &'a [u8],

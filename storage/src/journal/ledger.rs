@@ -1,12 +1,9 @@
-//! What the journal knows of each partition: from which frame on it is needed, how far the
-//! partition is durable. Pure: it only reckons.
+//! The journal's dirty table: the oldest frame that each partition needs, and its durable end offset. It does no I/O.
 //!
-//! - A partition is *in debt* from its oldest frame whose bytes may be missing in the partition's
-//!   file. Frames before the oldest debt of all, the *tail*, no longer count.
-//! - The durable end of a partition is repeated in a later frame before the frame that holds it
-//!   falls behind the tail, so the journal always knows it.
-//! - Room is used again only after a frame that says so is durable: a restart that finds the frames
-//!   from the tail on has found all that count.
+//! - A partition is *dirty* from the oldest frame whose bytes may be missing from its segments. The oldest such
+//!   frame of all partitions is the *tail*; earlier frames are no longer live.
+//! - A durable end offset is repeated in a newer frame before the tail passes the frame that holds it.
+//! - Space is reused only after a frame with the new tail is durable, so a restart finds all live frames.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +12,7 @@ use protocol_codec::Uuid;
 
 use super::ring::{Place, Ring};
 
-/// A partition of one life of a topic: a topic that is made again has another id.
+/// Identifies a partition by topic ID, which distinguishes recreated topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionKey {
     pub topic_id: Uuid,
@@ -26,15 +23,15 @@ pub struct PartitionKey {
 struct Known {
     topic: Arc<str>,
     durable_end: i64,
-    /// The newest frame that names it; 0 if there is none.
+    /// The newest frame with any entry for the partition, or 0.
     mentioned: u64,
-    /// The newest frame that holds bytes of it; 0 if there is none.
+    /// The newest frame with bytes of the partition, or 0.
     held: u64,
-    /// The oldest frame that it needs.
+    /// The oldest frame that the partition needs, or `None` if it is clean.
     needed: Option<u64>,
 }
 
-/// A durable end that has to be written.
+/// A partition's durable end offset, as recorded in a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Note {
     pub(super) key: PartitionKey,
@@ -42,7 +39,7 @@ pub(super) struct Note {
     pub(super) durable_end: i64,
 }
 
-/// A frame that is about to be written.
+/// The sequence number, tail and durable end offsets for the next frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Draft {
     pub(super) sequence: u64,
@@ -50,18 +47,18 @@ pub(super) struct Draft {
     pub(super) notes: Vec<Note>,
 }
 
-/// Most notes in one frame, so that its size is bounded.
+/// Maximum number of durable end offsets in one frame, which bounds its size.
 const NOTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct Ledger {
     next_sequence: u64,
-    /// What the last durable frame says is the oldest that counts.
+    /// The tail in the newest durable frame.
     recorded_tail: u64,
     partitions: HashMap<PartitionKey, Known>,
     needs: BTreeSet<(u64, PartitionKey)>,
     mentions: BTreeSet<(u64, PartitionKey)>,
-    /// Their durable ends are further than any frame says.
+    /// Partitions whose current durable end offset is not in any frame yet.
     unwritten: BTreeSet<PartitionKey>,
     pub(super) ring: Ring,
 }
@@ -79,8 +76,8 @@ impl Ledger {
         }
     }
 
-    /// After a replay: its frames still say how far partitions were durable, the last one in
-    /// `ends` with the frame that says it, and nothing else.
+    /// Creates the table after a replay. No partition is dirty; `ends` has each durable end offset and the frame that
+    /// holds it.
     pub(super) fn replayed(ring: Ring, tail: u64, next: u64, ends: &[(u64, Note)]) -> Self {
         let mut ledger = Self::new(ring);
         (ledger.recorded_tail, ledger.next_sequence) = (tail, next);
@@ -91,17 +88,17 @@ impl Ledger {
         ledger
     }
 
-    /// The newest frame that is durable.
+    /// Returns the sequence number of the newest durable frame.
     pub(super) fn last_sequence(&self) -> u64 {
         self.next_sequence - 1
     }
 
-    /// The oldest frame that is needed.
+    /// Returns the oldest frame that is still needed.
     fn tail(&self) -> u64 {
         self.needs.first().map_or(self.next_sequence, |(sequence, _)| *sequence)
     }
 
-    /// Whether a frame would free more room than it takes.
+    /// Returns whether writing a frame would free more space than it uses.
     pub(super) fn can_move_tail(&self) -> bool {
         self.tail() > self.recorded_tail && self.ring.frames() > 1
     }
@@ -110,7 +107,7 @@ impl Ledger {
         !self.unwritten.is_empty()
     }
 
-    /// What the next frame has to say beside its entries.
+    /// Returns the bookkeeping that the next frame must carry in addition to its own entries.
     pub(super) fn draft(&self) -> Draft {
         let wanted = self.tail();
         let mut keys: Vec<PartitionKey> = self.unwritten.iter().take(NOTES_MAX).copied().collect();
@@ -137,7 +134,7 @@ impl Ledger {
         Draft { sequence: self.next_sequence, tail, notes }
     }
 
-    /// The frame of `draft` is durable.
+    /// Records that the frame of `draft` is durable.
     pub(super) fn wrote(&mut self, draft: &Draft, place: Place, bytes: u64) {
         assert_eq!(draft.sequence, self.next_sequence, "one frame is written at a time");
         self.ring.push(draft.sequence, place, bytes);
@@ -150,7 +147,7 @@ impl Ledger {
         self.ring.release(draft.tail);
     }
 
-    /// The frame `sequence` holds bytes of this partition, up to `durable_end`.
+    /// Records that frame `sequence` holds bytes of this partition up to `durable_end`.
     pub(super) fn owes(
         &mut self,
         key: PartitionKey,
@@ -167,7 +164,7 @@ impl Ledger {
         self.mention(key, sequence);
     }
 
-    /// Everything of the frames up to `sequence` is in the partition's own files.
+    /// Records that the partition's segments durably contain its bytes of all frames up to `sequence`.
     pub(super) fn settled(&mut self, key: PartitionKey, sequence: u64) {
         let Some(known) = self.partitions.get_mut(&key) else { return };
         let Some(needed) = known.needed.filter(|needed| *needed <= sequence) else { return };
@@ -178,7 +175,7 @@ impl Ledger {
         }
     }
 
-    /// The partition is durable up to `durable_end`, by its own files.
+    /// Records that the partition's segments are durable up to `durable_end`.
     pub(super) fn note(&mut self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
         let known = self.known(key, topic);
         if known.mentioned == 0 || known.durable_end != durable_end {
@@ -187,8 +184,8 @@ impl Ledger {
         }
     }
 
-    /// The frame `sequence` says that what earlier ones hold of the partition, or of some of its
-    /// segments, no longer counts. If of all, it `settles` the debt.
+    /// Records that frame `sequence` invalidates earlier bytes of the partition. If it `covers_all` segments, the
+    /// partition becomes clean.
     pub(super) fn forgot(
         &mut self,
         key: PartitionKey,
@@ -199,7 +196,7 @@ impl Ledger {
         let Some(known) = self.partitions.get_mut(&key) else { return };
         known.durable_end = durable_end;
         if settles {
-            // Frames may hold something of it still, but a restart reads this one behind them.
+            // Older frames may still hold its bytes, but replay reads this frame after them.
             known.held = 0;
             if let Some(needed) = known.needed.take() {
                 self.needs.remove(&(needed, key));
@@ -208,7 +205,7 @@ impl Ledger {
         self.mention(key, sequence);
     }
 
-    /// The partition is no more.
+    /// Removes a deleted partition.
     pub(super) fn remove(&mut self, key: PartitionKey) {
         let Some(known) = self.partitions.remove(&key) else { return };
         self.unwritten.remove(&key);
@@ -218,17 +215,17 @@ impl Ledger {
         }
     }
 
-    /// Whether a restart would look at bytes of the partition, or take it for durable beyond `end`;
-    /// and up to where it is durable then.
+    /// Returns the durable end offset to record if an invalidation is needed: a replay would apply bytes of the
+    /// partition, or consider it durable beyond `end`.
     pub(super) fn must_forget(&self, key: PartitionKey, end: Option<i64>) -> Option<i64> {
         let known = self.partitions.get(&key)?;
         let end = end.unwrap_or(known.durable_end);
         let is_held = known.held >= self.recorded_tail;
-        // What no frame says yet the next one would.
+        // An unwritten durable end offset counts too, because the next frame would record it.
         (is_held || known.durable_end > end).then_some(end)
     }
 
-    /// No frame counts any more; nobody is in debt. What is known goes into the next frames.
+    /// Drops all frames, which requires that no partition is dirty. The next frames repeat the durable end offsets.
     pub(super) fn restart(&mut self) {
         assert!(self.needs.is_empty(), "no partition may be dirty when the journal is reset");
         self.ring.clear();
@@ -244,7 +241,7 @@ impl Ledger {
         self.partitions.get(&key).is_some_and(|known| known.needed.is_some())
     }
 
-    /// All partitions in debt, oldest debt first.
+    /// Returns the dirty partitions, oldest first.
     pub(super) fn debtors(&self) -> Vec<PartitionKey> {
         self.needs.iter().map(|(_, key)| *key).collect()
     }

@@ -1,4 +1,4 @@
-//! What a journal's file holds, told frame by frame: for `barnabas log dump`. It reads only.
+//! Lists the contents of a journal frame by frame, for `barnabas log dump`.
 
 use std::path::Path;
 
@@ -9,26 +9,26 @@ use super::format::{self, Kind};
 use super::replay::{self, Replay};
 use crate::fs::Fs;
 
-/// Something in a journal, in the order it was written.
+/// An item of a journal listing. Items are reported in write order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listed<'a> {
     Header {
-        /// False after a clean stop: nothing in the file counts.
+        /// `false` after a clean shutdown, when no frame is live.
         is_open: bool,
         generation: u64,
-        /// The first frame whose bytes a start writes back.
+        /// The first frame whose bytes a replay writes back.
         bytes_from: u64,
     },
     Frame {
         position: u64,
         sequence: u64,
-        /// The oldest frame that counted when this one was written.
+        /// The oldest live frame when this one was written.
         tail: u64,
         bytes: usize,
-        /// A start after an unclean stop goes by it.
+        /// The frame is live: a replay would use it.
         counts: bool,
     },
-    /// One of the frame before.
+    /// An entry of the preceding frame.
     Entry {
         kind: &'static str,
         topic: &'a str,
@@ -43,11 +43,11 @@ pub enum Listed<'a> {
     },
 }
 
-/// Tells `visit` of everything in the journal `path`. Frames of earlier runs are left out. Returns
-/// false if nothing was ever written to it.
+/// Calls `visit` for each item in the journal at `path`, except frames of earlier generations. Returns `false` if the
+/// journal is missing or blank.
 ///
 /// # Errors
-/// It cannot be read, or is damaged, which is told after all that can be read; or of `visit`.
+/// Fails if `visit` fails or the journal is unreadable. Corruption is reported after all readable items.
 pub fn list<E: From<JournalError>>(
     fs: &dyn Fs,
     path: &Path,
@@ -92,7 +92,7 @@ pub fn list<E: From<JournalError>>(
         }
     }
     if is_open {
-        // Says if one is missing among those that count.
+        // Fails if a live frame is missing.
         replay.find(generation)?;
     }
     Ok(true)

@@ -1,9 +1,7 @@
-//! What the next start would write back, seen without writing anything: a file system that shows
-//! the segments of a log directory as they will be then. For the commands that look at files of a
-//! directory which nobody uses.
+//! A read-only file system view that shows a log directory as it will be after journal replay. Offline inspection
+//! commands use it.
 //!
-//! Promise: what is read here is what a start reads after its replay. Invariant: nothing is written;
-//! every change is refused.
+//! Reads return exactly what startup would read after its replay. All modifications are rejected.
 
 use std::collections::HashMap;
 use std::io::{self, IoSlice};
@@ -19,39 +17,39 @@ use crate::TopicPartition;
 use crate::files::clean_shutdown;
 use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, read_at_most, read_exact_at};
 
-/// A log directory as it will be when its journal has been replayed.
+/// A view of a log directory after journal replay.
 #[derive(Debug)]
 pub struct Pending {
-    /// The files, with what the journal writes back.
+    /// The files, overlaid with the journal's bytes.
     pub fs: Arc<dyn Fs>,
-    /// How far the journal knows partitions to be durable.
+    /// The durable end offsets recorded in the journal.
     pub(crate) durable_ends: HashMap<TopicPartition, i64>,
-    /// Segments that lack something.
+    /// The segments that the replay would modify.
     pub(crate) lacking: Vec<PathBuf>,
-    /// The same as `fs`, if the journal writes anything back.
+    /// The concrete type behind `fs`, if there is a journal to replay.
     restored: Option<Arc<Restored>>,
 }
 
 impl Pending {
-    /// The files as they are. So they are beside a running broker too: all that is in the journal is
-    /// in the partitions' own files then.
+    /// Returns a view of the unmodified files. This is also correct for a running broker, whose segments contain
+    /// everything in the journal.
     pub fn nothing(fs: &Arc<dyn Fs>) -> Self {
         let fs = Arc::clone(fs);
         Self { fs, durable_ends: HashMap::new(), lacking: Vec::new(), restored: None }
     }
 
-    /// A segment that the journal holds bytes of.
+    /// Opens the segment at `path`, or returns `None` if the journal has no bytes for it.
     ///
     /// # Errors
-    /// It cannot be opened.
+    /// Fails if the segment cannot be opened.
     pub fn segment(&self, path: &Path) -> io::Result<Option<RestoredFile>> {
         self.restored.as_ref().map_or(Ok(None), |restored| restored.segment(path))
     }
 
-    /// What the journal of `dir` holds. After a clean stop, and without a journal, that is nothing.
+    /// Builds the view from the journal of `dir`. After a clean shutdown, or without a journal, it is unchanged.
     ///
     /// # Errors
-    /// The journal cannot be read, or is damaged.
+    /// Fails if the journal is unreadable or corrupt.
     pub fn look(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
         let path = dir.join(JOURNAL_FILE);
         let failed = |source| JournalError::Io { path: path.clone(), source };
@@ -96,7 +94,7 @@ impl Pending {
     }
 }
 
-/// The files below, with what the journal holds of them.
+/// A file system overlaid with the journal's bytes.
 #[derive(Debug)]
 struct Restored {
     inner: Arc<dyn Fs>,
@@ -105,7 +103,7 @@ struct Restored {
 }
 
 impl Restored {
-    /// Whether the segment's file, if it is there, is not what the journal makes of it.
+    /// Returns whether the segment exists and the replay would modify it.
     fn lacks(&self, segment: &Path) -> io::Result<bool> {
         match self.segment(segment) {
             Ok(Some(file)) => file.lacks(0..u64::MAX),
@@ -127,7 +125,7 @@ impl Restored {
     }
 }
 
-/// Where the last of the pieces ends.
+/// Returns the largest end position of the ranges.
 fn end_of(pieces: &[Piece]) -> u64 {
     pieces.iter().map(Piece::end).max().unwrap_or(0)
 }
@@ -185,7 +183,7 @@ impl Fs for Restored {
     }
 }
 
-/// A segment as it will be.
+/// A segment as it will be after the replay.
 #[derive(Debug)]
 pub struct RestoredFile {
     inner: Arc<dyn File>,
@@ -194,10 +192,10 @@ pub struct RestoredFile {
 }
 
 impl RestoredFile {
-    /// Whether the file has not got some of these bytes yet, which the journal puts there.
+    /// Returns whether the replay would modify this byte range of the segment.
     ///
     /// # Errors
-    /// One of the two files cannot be read.
+    /// Fails if the segment or the journal cannot be read.
     pub fn lacks(&self, bytes: Range<u64>) -> io::Result<bool> {
         let (mut wanted, mut there) = (Vec::new(), Vec::new());
         for piece in self.pieces.iter() {
@@ -219,7 +217,7 @@ impl Piece {
         self.position + self.bytes as u64
     }
 
-    /// Where the part of it begins that lies in this range of the segment, and its size.
+    /// Returns the start and size of the intersection with `range`, if it is not empty.
     fn within(&self, range: &Range<u64>) -> Option<(u64, usize)> {
         let (from, to) = (self.position.max(range.start), self.end().min(range.end));
         (from < to).then(|| (from, (to - from) as usize))
@@ -236,7 +234,7 @@ impl File for RestoredFile {
         let wanted = buf.len().min(left);
         let buf = buf.get_mut(..wanted).unwrap_or_default();
         let read = read_at_most(&*self.inner, buf, position)?;
-        // What lies between the file's end and a piece is a hole then.
+        // A gap between the end of the file and replayed bytes reads as zeros.
         buf.get_mut(read..).unwrap_or_default().fill(0);
         let range = position..position + wanted as u64;
         for piece in self.pieces.iter() {

@@ -1,14 +1,12 @@
-//! What a start after an unclean stop does with the journal, before any log is opened.
+//! Journal replay after an unclean shutdown, before any log is opened.
 //!
-//! All frames that count are found and compared with their checksums; then each segment that they
-//! hold bytes of gets what it lacks, and is synced. Nothing is deleted or made shorter, so a replay
-//! that is cut off is simply done again; the caller closes the journal after it.
+//! Replay finds and verifies all live frames, writes the missing bytes to each segment, and fsyncs it. It deletes and
+//! truncates nothing, so an interrupted replay can be repeated. The caller closes the journal afterwards.
 //!
-//! Bytes are passed over where the segment, or the partition's directory, is not there any more
-//! (their names were durable before, so they were deleted since), where the directory belongs to
-//! another topic id, and where a later frame says that they are to be forgotten. After a `kill -9`
-//! that deletion may be in the page cache only: it is synced before the bytes count no more, or the
-//! next power cut would bring back a file that lacks them.
+//! Bytes are skipped if their segment or partition directory is missing (its name was durable, so it has been deleted
+//! since), if the directory has another topic ID, or if a later frame invalidates them. After `kill -9` a deletion may
+//! exist only in the page cache. It is fsynced before the bytes are invalidated, or a later power failure could bring
+//! the file back without them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
@@ -29,20 +27,20 @@ use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, write_all_at};
 use crate::topic_partition::{TopicPartition, is_legal_topic_name};
 
-/// From how many segments on one pass over the disk takes the place of their syncs.
+/// From this many segments on, one `syncfs` replaces the individual fsyncs.
 const SYNC_TOGETHER_SEGMENTS_MIN: usize = 32;
-/// Segments for which another thread is worth its while, and the most threads.
+/// Number of segments that justifies another replay thread.
 const SEGMENTS_A_THREAD: usize = 16;
 const THREADS_MAX: usize = 8;
 
-/// What a replay has found and done.
+/// The result of a replay.
 #[derive(Debug, Default)]
 pub(super) struct Replayed {
-    /// The last that was said of each partition that is still there, and by which frame.
+    /// The latest durable end offset of each existing partition, with its frame's sequence number.
     pub(super) ends: Vec<(u64, Note)>,
-    /// The frames that count.
+    /// The live frames.
     pub(super) frames: Vec<Placed>,
-    /// After the newest frame.
+    /// The sequence number after the newest frame.
     pub(super) next_sequence: u64,
     pub(super) segments: usize,
     pub(super) bytes_written: u64,
@@ -54,13 +52,13 @@ impl Replayed {
     }
 }
 
-/// A frame's place in the file.
+/// A frame's header and its position in the file.
 pub(super) struct Found {
     pub(super) position: u64,
     pub(super) head: FrameHead,
 }
 
-/// Bytes of a segment, and where the journal has them.
+/// A range of `bytes` bytes at `position` in a segment, stored at `at` in the journal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece {
     pub(super) at: u64,
@@ -68,16 +66,16 @@ pub(super) struct Piece {
     pub(super) bytes: usize,
 }
 
-/// A segment's file, and what it may lack.
+/// A segment's path and the ranges that it may lack.
 pub(super) type Lacking = (PathBuf, Vec<Piece>);
 
-/// The last that was said of each partition that is still there, and by which frame.
+/// The latest durable end offset of each existing partition, with its frame's sequence number.
 pub(super) type LastEnds = Vec<(u64, Note)>;
 
-/// What is said last of each partition, and by which frame.
+/// The latest durable end offset of each partition, with its frame's sequence number.
 type Ends = BTreeMap<PartitionKey, (u64, Note)>;
 
-/// The segments that frames hold bytes of, with their pieces in the order they were written.
+/// The journaled ranges of each segment, in write order.
 type Segments = BTreeMap<(PartitionKey, i64), Vec<Piece>>;
 
 pub(super) struct Replay<'a> {
@@ -87,7 +85,7 @@ pub(super) struct Replay<'a> {
     file: Arc<dyn File>,
 }
 
-/// The header; `None` if there is no journal, or one whose first write was cut off.
+/// Reads the header. Returns `None` if there is no journal or its first write was interrupted.
 pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<Header>, JournalError> {
     let failed = |source| JournalError::Io { path: path.to_owned(), source };
     let file = match fs.open(path, OpenMode::Read) {
@@ -110,13 +108,13 @@ pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<Header>, Jo
     }
 }
 
-/// Whole blocks that are in the file behind the header.
+/// Returns the size of the complete blocks after the header.
 pub(super) fn filled_bytes(fs: &dyn Fs, path: &Path) -> u64 {
     let bytes = fs.metadata(path).map_or(0, |metadata| metadata.len).saturating_sub(BLOCK_BYTES);
     bytes - bytes % BLOCK_BYTES
 }
 
-/// Writes back what the partitions in `dir` lack of the frames of this generation.
+/// Replays the live frames of this generation into the partitions in `dir`.
 pub(super) fn replay(
     fs: &dyn Fs,
     dir: &Path,
@@ -126,7 +124,7 @@ pub(super) fn replay(
     let replay = Replay::open(fs, dir, path)?;
     let frames = replay.find(header.generation)?;
     let (segments, ends) = replay.lacking(&frames, header.bytes_from)?;
-    // Folders that are gone, or another topic's by now.
+    // Make the deletion or replacement of partition directories durable.
     fs.sync_dir(dir).map_err(|error| replay.io_error(error))?;
     let bytes_written = replay.write_back(&segments)?;
     let placed = |found: &Found| Placed {
@@ -161,7 +159,7 @@ impl<'a> Replay<'a> {
         &self.file
     }
 
-    /// What the segments that are still there may lack, and how far their partitions are durable.
+    /// Returns the ranges to replay for existing partitions, and their durable end offsets.
     pub(super) fn lacking(
         &self,
         frames: &[Found],
@@ -181,8 +179,7 @@ impl<'a> Replay<'a> {
         JournalError::Damaged { path: self.path.to_owned(), position }
     }
 
-    /// All frames that count, in their order. Of these only the newest may have been torn, and it
-    /// is as if it had never been; any other that is missing was durable once.
+    /// Returns the live frames in order. A torn newest frame is ignored; any other missing frame is corruption.
     pub(super) fn find(&self, generation: u64) -> Result<Vec<Found>, JournalError> {
         let mut found = self.scan(generation)?;
         let Some(tail) = found.values().next_back().map(|newest| newest.head.tail) else {
@@ -199,7 +196,7 @@ impl<'a> Replay<'a> {
         Ok(counting)
     }
 
-    /// All whole frames of this generation, by their number.
+    /// Returns all intact frames of this generation, by sequence number.
     pub(super) fn scan(&self, generation: u64) -> Result<BTreeMap<u64, Found>, JournalError> {
         let end = self.file.len().map_err(|error| self.io_error(error))?;
         let mut found = BTreeMap::new();
@@ -216,13 +213,13 @@ impl<'a> Replay<'a> {
         Ok(found)
     }
 
-    /// The bytes of a frame that was found.
+    /// Reads the bytes of a scanned frame.
     pub(super) fn read(&self, found: &Found, frame: &mut Vec<u8>) -> Result<(), JournalError> {
         frame.resize(found.head.bytes, 0);
         read_exact_at(&*self.file, frame, found.position).map_err(|error| self.io_error(error))
     }
 
-    /// Reads the frame at `position` if a whole one of this generation is there.
+    /// Reads the frame at `position`, if it is intact and of this generation.
     fn read_frame(
         &self,
         position: u64,
@@ -244,7 +241,7 @@ impl<'a> Replay<'a> {
         Ok(head.is_whole(frame).then_some(head))
     }
 
-    /// What the frames hold, by segment, and what they say last of each partition.
+    /// Collects the frames' ranges by segment, and the latest durable end offset of each partition.
     fn gather(&self, frames: &[Found], bytes_from: u64) -> Result<(Segments, Ends), JournalError> {
         let mut segments = Segments::new();
         let mut ends = Ends::new();
@@ -269,7 +266,7 @@ impl<'a> Replay<'a> {
         Ok((segments, ends))
     }
 
-    /// Leaves out what belongs to partitions that are not there any more.
+    /// Drops the ranges and offsets of partitions that no longer exist.
     fn still_there(
         &self,
         segments: Segments,
@@ -292,7 +289,7 @@ impl<'a> Replay<'a> {
         Ok(there.collect())
     }
 
-    /// Whether `dir` is that of this partition of this topic id.
+    /// Returns whether the partition directory `dir` has the topic ID of `key`.
     fn belongs_to(&self, dir: &Path, key: PartitionKey) -> Result<bool, JournalError> {
         match partition_metadata::read(self.fs, dir) {
             Ok(found) => Ok(found == Some(key.topic_id)),
@@ -305,7 +302,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Brings the segments up to date and syncs them. Returns how many bytes they had lacked.
+    /// Writes the missing bytes to the segments and fsyncs them. Returns the number of bytes written.
     fn write_back(&self, segments: &[Lacking]) -> Result<u64, JournalError> {
         let together = segments.len() >= SYNC_TOGETHER_SEGMENTS_MIN && self.fs.can_sync_all();
         let written = self.write_segments(segments, !together)?;
@@ -320,7 +317,7 @@ impl<'a> Replay<'a> {
         let work = || {
             let mut written = 0;
             loop {
-                // Taken out in a statement of its own: the lock is free during the work.
+                // A separate statement, so that the lock is released before the I/O.
                 let Some((path, pieces)) = queue.lock().next() else { return Ok(written) };
                 let failed = |source| JournalError::Io { path: path.clone(), source };
                 written += self.write_segment(path, pieces, sync).map_err(failed)?;
@@ -339,7 +336,7 @@ impl<'a> Replay<'a> {
         })
     }
 
-    /// Synced even if it lacks nothing: after a `kill -9` that may be true of the page cache only.
+    /// Fsyncs the segment even if it is complete, because after `kill -9` its data may be only in the page cache.
     fn write_segment(&self, path: &Path, pieces: &[Piece], sync: bool) -> io::Result<u64> {
         let file = match self.fs.open(path, OpenMode::ReadWrite) {
             Ok(file) => file,
@@ -366,14 +363,14 @@ impl<'a> Replay<'a> {
         Ok(written)
     }
 
-    /// A deleted segment must not come back without these bytes, which count no more after this.
+    /// Makes a segment's deletion durable, so that it cannot reappear after its bytes are invalidated.
     fn stay_gone(&self, path: &Path, sync: bool) -> io::Result<()> {
         path.parent().filter(|_| sync).map_or(Ok(()), |dir| self.fs.sync_dir(dir))
     }
 }
 
-/// Takes over the bytes of one entry, which are at `at`. Returns how far its partition is durable;
-/// `None` if the entry makes no sense.
+/// Applies one entry, whose data is at `at`, to `segments`. Returns the partition's durable end offset, or `None` if
+/// the entry is invalid.
 fn take((entry, bytes): &Entry<'_>, at: u64, segments: &mut Segments) -> Option<Note> {
     let is_sane = is_legal_topic_name(entry.topic)
         && entry.partition >= 0

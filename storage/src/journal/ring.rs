@@ -1,24 +1,22 @@
-//! Which bytes of the journal hold frames that still count. Pure: it only reckons.
+//! Allocates space for frames in the journal file, as a ring buffer. It does no I/O.
 //!
-//! Frames lie one behind the other and never across the end. What is before the oldest one that
-//! counts may be written over. The file grows only when there is no room at its beginning, so a
-//! quiet journal stays small.
+//! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. The file grows
+//! only if a frame does not fit at the start, so a quiet journal stays small.
 
 use std::collections::VecDeque;
 
-/// The file grows by as much as this at a time: filled with zeros, so that later syncs have no
-/// metadata to write.
+/// The file grows in zero-filled steps of this size, so that later fsyncs need not write file metadata.
 const GROWTH_BYTES: u64 = 1 << 20;
 
-/// Where a frame goes. Positions count from the end of the header.
+/// The space allocated for a new frame. Positions are relative to the end of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) position: u64,
-    /// What must be filled before the frame is written.
+    /// The size to which the file must be zero-filled before the frame is written.
     pub(super) filled: u64,
 }
 
-/// A frame in its place.
+/// The location of a written frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Placed {
     pub(super) sequence: u64,
@@ -26,7 +24,7 @@ pub(super) struct Placed {
     pub(super) bytes: u64,
 }
 
-/// The frames that count, oldest first.
+/// The live frames, oldest first.
 #[derive(Debug)]
 pub(super) struct Ring {
     capacity: u64,
@@ -37,12 +35,12 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Without frames. `filled` bytes are in the file already.
+    /// Creates an empty ring in a file that already has `filled` bytes.
     pub(super) fn new(capacity: u64, filled: u64) -> Self {
         Self { capacity, filled: filled.min(capacity), head: 0, frames: VecDeque::new(), used: 0 }
     }
 
-    /// With the frames that a start has found, in their order.
+    /// Creates a ring with the frames found by a replay, in order.
     pub(super) fn found(capacity: u64, filled: u64, frames: Vec<Placed>) -> Self {
         let mut ring = Self::new(capacity, filled);
         ring.head = frames.last().map_or(0, |last| last.position + last.bytes);
@@ -51,7 +49,7 @@ impl Ring {
         ring
     }
 
-    /// Bytes of all frames that count.
+    /// Returns the total size of the live frames.
     pub(super) fn used(&self) -> u64 {
         self.used
     }
@@ -64,7 +62,7 @@ impl Ring {
         self.capacity
     }
 
-    /// Room for a frame of `bytes`, after which there is still room for one of `spare`.
+    /// Finds space for a frame of `bytes` such that another frame of `spare` bytes still fits.
     pub(super) fn place(&self, bytes: u64, spare: u64) -> Option<Place> {
         let tail = self.frames.front().map(|frame| frame.position);
         let place = self.fit(self.head, tail, self.filled, bytes)?;
@@ -75,7 +73,7 @@ impl Ring {
         Some(place)
     }
 
-    /// Room behind `head`, where the oldest frame that counts lies at `tail`.
+    /// Finds space after `head`, given that the oldest live frame is at `tail`.
     fn fit(&self, head: u64, tail: Option<u64>, filled: u64, bytes: u64) -> Option<Place> {
         let here = Place { position: head, filled };
         let Some(tail) = tail else { return self.fit_anywhere(bytes) };
@@ -91,7 +89,7 @@ impl Ring {
         self.grown(head, bytes)
     }
 
-    /// When no frame counts.
+    /// Finds space in an empty ring.
     fn fit_anywhere(&self, bytes: u64) -> Option<Place> {
         let filled = self.filled;
         let place = [self.head, 0].into_iter().find(|position| position + bytes <= filled);
@@ -104,7 +102,7 @@ impl Ring {
         (end <= self.capacity).then_some(Place { position, filled })
     }
 
-    /// The frame is in its place, and durable.
+    /// Adds a frame that has been written durably.
     pub(super) fn push(&mut self, sequence: u64, place: Place, bytes: u64) {
         assert!(place.position + bytes <= place.filled && place.filled <= self.capacity);
         assert!(self.frames.back().is_none_or(|last| last.sequence < sequence));
@@ -114,13 +112,13 @@ impl Ring {
         self.frames.push_back(Placed { sequence, position: place.position, bytes });
     }
 
-    /// No frame counts any more.
+    /// Releases all frames.
     pub(super) fn clear(&mut self) {
         (self.head, self.used) = (0, 0);
         self.frames.clear();
     }
 
-    /// Frames before `tail` no longer count.
+    /// Releases the frames before sequence number `tail`.
     pub(super) fn release(&mut self, tail: u64) {
         while let Some(frame) = self.frames.pop_front_if(|frame| frame.sequence < tail) {
             self.used -= frame.bytes;

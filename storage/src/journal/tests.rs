@@ -1,4 +1,4 @@
-//! Tests of the journal by itself: partitions are plain files here.
+//! Journal tests that use plain files as partitions.
 
 mod machine;
 mod model;
@@ -29,7 +29,7 @@ fn what_a_commit_covered_is_back_after_a_power_cut() {
     assert_eq!(started.durable_ends[&a.key], 100);
     assert_eq!(started.durable_ends[&b.key], 5000);
 
-    // Now the files hold it themselves, and the journal still knows how far they are durable.
+    // The segments now hold the bytes, and the journal still has the durable end offsets.
     machine.mem.crash();
     let started = machine.start();
     assert_eq!((started.segments, started.bytes_written), (0, 0));
@@ -64,7 +64,7 @@ fn a_full_journal_says_so_and_has_room_again_when_debts_are_settled() {
         machine.append(&mut a, 1000);
         if machine.commit(&mut [&mut a]).is_err() {
             assert!(machine.journal().is_half_full());
-            // One of the two does not help: the other's bytes lie before.
+            // Flushing only `a` frees nothing, because the frame of `b` is older.
             machine.settle(&mut a);
             machine.journal().make_room().unwrap();
             assert!(matches!(machine.commit(&mut [&mut a]), Ok(()) | Err(CommitError::Full)));
@@ -80,7 +80,7 @@ fn a_full_journal_says_so_and_has_room_again_when_debts_are_settled() {
     machine.mem.crash();
     let started = machine.start();
     assert_eq!((machine.read(&a), machine.read(&b)), (a.bytes.clone(), b.bytes.clone()));
-    // The older one was said again before it was written over.
+    // The offset of `b` was repeated before its frame was overwritten.
     assert_eq!(started.durable_ends[&b.key], 10);
 }
 
@@ -242,7 +242,7 @@ fn a_full_disk_passes_and_a_broken_one_is_final() {
     machine.faulty.add(only_journal(Rule::next(Op::SyncData, 1, Fault::Io)));
     let error = machine.commit(&mut [&mut a]).unwrap_err().to_string();
     assert!(error.contains("cannot sync /logs/barnabas-journal"), "{error}");
-    // Never again, though the disk would say yes now.
+    // The fsync is never retried, although it would succeed now.
     let syncs = machine.faulty.count(Op::SyncData);
     assert!(machine.commit(&mut [&mut a]).is_err());
     machine.journal().close().unwrap();
@@ -293,7 +293,7 @@ fn a_disk_without_room_for_what_is_written_over_passes() {
         }
         machine.settle(&mut a);
         let on_journal = |rule: Rule| Rule { path_contains: JOURNAL_FILE.to_owned(), ..rule };
-        // The frame that would make room, then the header of a journal that begins anew.
+        // Fail the frame that would free space, then the header of the reset journal.
         machine.faulty.add(on_journal(Rule::next(Op::Write, 1, Fault::NoSpace)));
         machine.faulty.add(on_journal(Rule::next(Op::Write, 1, fault)));
         machine.journal().make_room().unwrap();

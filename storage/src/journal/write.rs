@@ -1,4 +1,4 @@
-//! Writing frames: gather, write, sync; then the ledger is told.
+//! Builds, writes and fsyncs frames, then updates the dirty table.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -16,33 +16,33 @@ use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_passing};
 use crate::fs::{File, Fs, OpenMode, write_all_at};
 
-/// A buffer that one large frame has blown up is not kept.
+/// A frame buffer that has grown beyond this size is freed after use.
 const BUFFER_KEPT_BYTES: usize = 2 << 20;
-/// This part of the journal is kept free to say, in the end, what is said in all of the others.
+/// One in this many bytes of the journal is reserved for the frames that free space.
 const ROOM_KEPT_PART: u64 = 16;
-/// Most partitions that one frame forgets, so that its size is bounded.
+/// Maximum number of partitions that one frame invalidates, which bounds its size.
 const FORGOTTEN_MAX: usize = 1024;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// Why a frame was not written.
+/// An error committing a frame.
 #[derive(Debug, Error)]
 pub(crate) enum CommitError {
-    /// There is no room, in the journal or on the disk. Nothing is lost: the logs sync their files.
+    /// The journal or the disk is full. No data is lost, because the logs fsync their own files instead.
     #[error("the journal is full")]
     Full,
-    /// Final for the log directory.
+    /// A permanent failure of the log directory.
     #[error("{what}: {source}")]
     Io { what: String, source: io::Error },
 }
 
-/// The file, and the frame that is being put together.
+/// The journal file and the buffer of the frame being built.
 #[derive(Debug)]
 pub(super) struct JournalFile {
     file: Option<Arc<dyn File>>,
     generation: u64,
-    /// The header on the disk says that this generation counts.
+    /// The header on disk marks this generation as live.
     is_open: bool,
-    /// Closed by a clean stop, or a write or sync has failed: nothing is written any more.
+    /// No more writes are allowed, after a clean shutdown or a failed write or fsync.
     is_closed: bool,
     filled: u64,
     buffer: Vec<u8>,
@@ -64,26 +64,26 @@ pub(crate) struct Dirty<'a> {
     pub(crate) segment_base: i64,
     pub(crate) position: u64,
     pub(crate) bytes: usize,
-    /// Offsets of the bytes: from, and up to.
+    /// The offset range of the bytes. `end_offset` is exclusive.
     pub(crate) base_offset: i64,
     pub(crate) end_offset: i64,
 }
 
-/// A frame on its way. Dropped without a commit it was never there.
+/// A frame being built. Dropping it without a commit discards it.
 pub(crate) struct Frame<'a> {
     journal: &'a Journal,
     file: MutexGuard<'a, JournalFile>,
     entries: u32,
     owing: Vec<(PartitionKey, Arc<str>, i64)>,
     forgotten: Vec<Forgotten>,
-    /// It may have the room that is kept for this.
+    /// The frame frees space, so it may use the reserve.
     makes_room: bool,
 }
 
 #[derive(Clone, Copy)]
 struct ForgetBelow {
     segment_base: i64,
-    /// `None`: as it is.
+    /// The new durable end offset, or `None` to keep it.
     durable_end: Option<i64>,
 }
 
@@ -91,12 +91,12 @@ struct ForgetBelow {
 struct Forgotten {
     key: PartitionKey,
     durable_end: i64,
-    /// Nothing is needed any more.
+    /// All segments are invalidated, so the partition becomes clean.
     settles: bool,
 }
 
 impl Journal {
-    /// Begins a frame. Waits for the one that is being written.
+    /// Starts a frame, waiting for any frame that is being written.
     pub(crate) fn begin(&self) -> Frame<'_> {
         let mut file = self.file.lock();
         file.buffer.clear();
@@ -111,8 +111,8 @@ impl Journal {
         }
     }
 
-    /// Before a partition is cut: nothing that the frames so far hold of it is ever applied, and it
-    /// is durable up to `durable_end` from now on. What is to be kept is synced in its files.
+    /// Invalidates all journaled bytes of a partition before a truncation and sets its durable end offset. The data to
+    /// keep must already be fsynced.
     pub(crate) fn forget_all(
         &self,
         key: PartitionKey,
@@ -126,8 +126,8 @@ impl Journal {
         )
     }
 
-    /// Before segments are replaced: nothing that the frames so far hold of segments of `key` with
-    /// a base offset below `segment_base` is ever applied. They are synced in their files.
+    /// Invalidates the journaled bytes of the segments below `segment_base` before they are replaced. They must already
+    /// be fsynced.
     pub(crate) fn forget_segments(
         &self,
         key: PartitionKey,
@@ -148,14 +148,14 @@ impl Journal {
         if frame.forgotten.is_empty() { Ok(()) } else { frame.commit() }
     }
 
-    /// As [`Journal::forget_all`], durable up to nowhere, for many partitions at once. Those in debt are
-    /// passed over: first their files have to be synced.
+    /// Like [`Journal::invalidate_all`] with a durable end offset of 0, for many partitions. Skips dirty partitions,
+    /// which must be flushed first.
     pub(crate) fn forget_many(
         &self,
         partitions: &[(PartitionKey, Arc<str>)],
     ) -> Result<(), CommitError> {
         for partitions in partitions.chunks(FORGOTTEN_MAX) {
-            // Nobody comes to be in debt meanwhile: that takes a frame.
+            // No partition can become dirty meanwhile, because that requires a frame.
             let mut frame = self.begin();
             for (key, topic) in partitions.iter().filter(|(key, _)| !self.is_in_debt(*key)) {
                 frame.forget(
@@ -171,7 +171,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the notes that wait.
+    /// Writes the pending durable end offsets.
     pub(crate) fn write_notes(&self) -> Result<(), CommitError> {
         while self.has_notes() {
             self.begin().commit()?;
@@ -179,7 +179,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Frees the room of frames that nobody needs any more. There is always room left for it.
+    /// Frees the space of frames that are no longer needed, using the reserve if necessary.
     pub(crate) fn make_room(&self) -> Result<(), CommitError> {
         loop {
             let mut frame = self.begin();
@@ -189,15 +189,15 @@ impl Journal {
             frame.makes_room = true;
             match frame.commit() {
                 Ok(()) => {}
-                // Of very many partitions more has to be said than there is room for.
+                // With very many partitions, their durable end offsets do not fit into the reserve.
                 Err(CommitError::Full) => return self.restart(),
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Begins anew at the beginning of the file, if nobody is in debt. How far partitions are durable
-    /// is said again by the next frame; a power cut before it leaves the recovery points only.
+    /// Resets the journal if no partition is dirty. The next frame repeats the durable end offsets; a power failure
+    /// before it leaves only the recovery points.
     fn restart(&self) -> Result<(), CommitError> {
         let mut state = self.file.lock();
         if state.is_closed || !self.debtors().is_empty() {
@@ -219,8 +219,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Marks the journal as one that holds nothing: all files of the directory are durable. Nothing
-    /// is written any more.
+    /// Marks the journal as empty and rejects further writes. All files in the directory must be durable.
     pub(crate) fn close(&self) -> Result<(), CommitError> {
         let mut file = self.file.lock();
         let was_failed = std::mem::replace(&mut file.is_closed, true);
@@ -238,7 +237,7 @@ impl Journal {
 }
 
 impl Frame<'_> {
-    /// Adds bytes of a segment; `read` fills them in. On an error nothing was added.
+    /// Adds a range of a segment, whose bytes `read` fills in. On an error the frame is unchanged.
     pub(crate) fn add(
         &mut self,
         dirty: &Dirty<'_>,
@@ -269,7 +268,7 @@ impl Frame<'_> {
         Ok(())
     }
 
-    /// Writes the frame and syncs it. When this returns `Ok` it is durable.
+    /// Writes and fsyncs the frame. It is durable if this returns `Ok`.
     pub(crate) fn commit(mut self) -> Result<(), CommitError> {
         if self.file.is_closed {
             return Err(CommitError::Full);
@@ -330,7 +329,7 @@ impl Frame<'_> {
         self.forgotten.push(Forgotten { key, durable_end, settles });
     }
 
-    /// What the ledger wants to be said, beside what the frame says already.
+    /// Returns the dirty table's draft without the partitions that this frame already covers.
     fn draft(&self) -> Draft {
         let mut draft = self.journal.ledger.lock().draft();
         let said = |key: PartitionKey| {
@@ -367,7 +366,7 @@ impl Frame<'_> {
         if !state.is_open {
             let header = Header { is_open: true, generation: state.generation, bytes_from: 0 };
             if let Err(error) = write_at(&*file, &header.encode(), 0) {
-                // Nothing in the file counts. The beginning of a header would pass for damage.
+                // The file has no live data, and a partial header would look like corruption.
                 let _ = file.set_len(0);
                 return Err(Failed::Write(error));
             }
@@ -406,8 +405,7 @@ impl Frame<'_> {
     }
 }
 
-/// After a panic nobody knows what the journal holds: as after a failed sync, nothing is written to
-/// the directory any more.
+/// After a panic the journal's contents are unknown, so the directory goes offline as after a failed fsync.
 impl Drop for Frame<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -429,15 +427,15 @@ enum Failed {
 }
 
 impl Failed {
-    /// Without a descriptor for the directory no sync was tried.
+    /// Classifies a failed directory fsync. Without a file descriptor, no fsync was attempted.
     fn of_names(error: io::Error) -> Self {
         if is_out_of_descriptors(&error) { Self::Write(error) } else { Self::Sync(error) }
     }
 }
 
 impl Journal {
-    /// The file, made if it is not there. Whether its name has to be synced: it may have been made
-    /// by an attempt that met a full disk.
+    /// Opens or creates the file. Also returns whether its directory needs an fsync, which is always so: an attempt
+    /// that hit a full disk may have created it.
     fn open_file(&self, state: &mut JournalFile) -> io::Result<(Arc<dyn File>, bool)> {
         let file = self.fs.open(&self.path, OpenMode::Create)?;
         let bytes = file.len()?.saturating_sub(BLOCK_BYTES);
@@ -446,14 +444,14 @@ impl Journal {
     }
 }
 
-/// Lets no frame of the file count any more.
+/// Invalidates all frames by starting a new generation.
 fn begin_anew(state: &mut JournalFile, file: &dyn File) -> io::Result<()> {
     let generation = new_generation()?;
     let header = Header { is_open: true, generation, bytes_from: 0 };
     match write_at(file, &header.encode(), 0) {
         Ok(()) => state.generation = generation,
-        // Not even for what is written over is there room everywhere. An empty file says the same,
-        // and no part of a header.
+        // On some file systems even an overwrite needs space. An empty file has the same meaning and leaves no partial
+        // header.
         Err(error) if is_out_of_space(&error) => {
             file.set_len(0)?;
             *state = JournalFile::new(generation, false);
@@ -463,7 +461,7 @@ fn begin_anew(state: &mut JournalFile, file: &dyn File) -> io::Result<()> {
     file.sync_data()
 }
 
-/// Replaces the header of a journal that is there, durably.
+/// Durably replaces the header of an existing journal.
 pub(super) fn rewrite_header(fs: &dyn Fs, path: &Path, header: Header) -> io::Result<()> {
     let file = fs.open(path, OpenMode::ReadWrite)?;
     write_at(&*file, &header.encode(), 0)?;

@@ -1,4 +1,4 @@
-//! A log as the only replica of its partition: what most tests need.
+//! Test helpers that treat a log as the only replica of its partition.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ impl Log {
         Arc::clone(self)
     }
 
-    /// Follows another leader for a moment, which makes it cut its end.
+    /// Truncates the log by briefly making it a follower.
     pub(crate) fn cut_to(self: &Arc<Self>, offset: i64) -> Result<bool, TruncateError> {
         self.follow(|epoch| self.truncate_to(offset, epoch))
     }

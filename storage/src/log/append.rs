@@ -1,9 +1,8 @@
-//! Append as leader: what clients produce, what coordinators write, and the markers that end
-//! transactions.
+//! Appending as leader: client batches, coordinator records and transaction markers.
 //!
-//! The batch was checked before. Inside the lock: the producer's state, the offsets, one
-//! `pwritev` of header and records as they came (nothing is copied), the index entry, the new end.
-//! In the steady state nothing is allocated.
+//! The batch has already been validated. Under the lock, the append checks the producer state, assigns offsets, writes
+//! the header and the uncopied records with one `pwritev`, updates the indexes and publishes the new end. It does not
+//! allocate in the steady state.
 
 use std::io::{self, IoSlice};
 use std::slice;
@@ -25,31 +24,31 @@ use crate::log::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
 use crate::log::producer_state::{ProducerStateError, Verdict};
 use crate::segment::{BatchFacts, SegmentError, WriteError};
 
-/// What the producer waits for; it decides what readers may see before the next sync.
+/// The `acks` of a produce request, which decides whether consumers see a batch before it is fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredAcks {
-    /// `acks=0`: nothing.
+    /// `acks=0`: the producer does not wait.
     None,
-    /// `acks=1`: the page cache.
+    /// `acks=1`: the producer waits for the write to the page cache.
     Leader,
-    /// `acks=all`: readers do not see the batch before it is durable.
+    /// `acks=all`: consumers do not see the batch before it is durable.
     All,
 }
 
-/// Where a batch lies.
+/// The result of an append, like Kafka's `LogAppendInfo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
     pub last_offset: i64,
-    /// -1 for records that keep their own time.
+    /// -1 unless the topic uses `LogAppendTime`.
     pub log_append_time_ms: i64,
     pub log_start_offset: i64,
-    /// The batch was in the log already; the offsets are those of the original. With `acks=all`
-    /// the answer waits for the original to be durable, as for any batch.
+    /// The batch is a duplicate, and the offsets are the original's. With `acks=all`, the response still waits for the
+    /// original to be committed.
     pub duplicate: bool,
 }
 
-/// Why a batch was not appended.
+/// An error appending a batch as leader.
 #[derive(Debug, Error)]
 pub enum AppendError {
     /// Kafka's NOT_LEADER_OR_FOLLOWER (6).
@@ -57,8 +56,8 @@ pub enum AppendError {
     NotLeader { log: String, epoch: i32 },
     #[error(transparent)]
     Producer(#[from] ProducerStateError),
-    /// Kafka's INVALID_TXN_STATE (48), if the coordinator does not say that the partition belongs to the
-    /// transaction, while the guard holds.
+    /// The transaction coordinator must first verify the partition; retry with this guard. If the verification fails,
+    /// Kafka's INVALID_TXN_STATE (48).
     #[error("Record was not part of an ongoing transaction")]
     Unverified(VerificationGuard),
     /// The error of [`Admission::new_producer`]. Kafka's NOT_ENOUGH_REPLICAS (19), which producers retry.
@@ -77,7 +76,7 @@ pub enum AppendError {
     /// The partition has used up all offsets.
     #[error("There are no offsets left after {0}")]
     OffsetsExhausted(i64),
-    /// The disk is full: nothing was written, a later append may succeed. KAFKA_STORAGE_ERROR (56).
+    /// The disk is full. Nothing was written, and a retry may succeed. KAFKA_STORAGE_ERROR (56).
     #[error(
         "log directory {dir} has no space left: delete topics, lower their retention or delete other \
          files"
@@ -89,32 +88,34 @@ pub enum AppendError {
     /// The write failed; the log directory is offline now. KAFKA_STORAGE_ERROR (56).
     #[error("cannot write to {log}: {source}")]
     Write { log: String, source: io::Error },
-    /// The batch is in the log, but the sync that `flush.messages` asks for failed.
-    /// KAFKA_STORAGE_ERROR (56).
+    /// The batch is in the log, but the fsync for `flush.messages` failed. KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     NotFlushed(#[from] NotDurable),
-    /// A control batch that is not the end of a transaction.
+    /// The batch is not a valid transaction marker.
     #[error("cannot append a transaction marker: {0}")]
     Marker(String),
-    /// The log could not be read as far as a transaction marker needs it. KAFKA_STORAGE_ERROR (56).
+    /// Reading the log to prepare for a transaction marker failed. KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Segment(#[from] SegmentError),
 }
 
-/// What there is to do beside writing the bytes.
+/// The source of an append and the checks that apply to it.
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     appends: AppendOrigin,
-    /// The batch is this marker.
+    /// Set if the batch is a transaction marker.
     end: Option<&'a EndTransaction>,
     admission: Admission<'a>,
 }
 
 impl Log {
-    /// Appends one batch of a client with the next offsets.
+    /// Appends a client's batch and assigns its offsets.
     ///
-    /// With [`RequiredAcks::All`] the caller goes on with
-    /// [`when_committed`](Log::when_committed)`(last_offset + 1, ..)`, for a duplicate too.
+    /// With [`RequiredAcks::All`], the caller then calls [`when_committed`](Log::when_committed) for `last_offset + 1`,
+    /// even for a duplicate.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
     pub fn append_as_leader(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
@@ -125,8 +126,11 @@ impl Log {
         self.append_verified(batch, Verification::Off, leader_epoch, acks, now_ms)
     }
 
-    /// The same for a batch that may be part of a transaction: the first one here is taken only once the
-    /// coordinator has said that it goes on; see [`AppendError::Unverified`].
+    /// Like [`Log::append_as_leader`], with admission checks. The first batch of a transaction is accepted only after
+    /// the coordinator has verified it.
+    ///
+    /// # Errors
+    /// [`AppendError::Unverified`] if that verification is still needed, or any other [`AppendError`].
     pub fn append_verified<'a>(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
@@ -140,8 +144,11 @@ impl Log {
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
-    /// Appends a batch that a coordinator of this broker writes, for itself or in a producer's
-    /// name: it has no sequences, only the producer's epoch is checked.
+    /// Appends a batch of a local coordinator, possibly on behalf of a producer. It has no sequence numbers, so only
+    /// the producer epoch is checked.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
     pub fn append_as_coordinator(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
@@ -212,7 +219,7 @@ impl Log {
             self.prepare_for_marker(&writer)?;
         }
         match self.write(&mut writer, batch, leader_epoch, &facts, &config) {
-            // Groups go on while clients have to wait: the first try has given up the reserve.
+            // The failed write released the reserve, which coordinators may use.
             Err(AppendError::NoSpace { .. }) if origin.appends == AppendOrigin::Coordinator => {
                 self.write(&mut writer, batch, leader_epoch, &facts, &config)?;
             }
@@ -236,7 +243,7 @@ impl Log {
         })
     }
 
-    /// After an append: sees to `flush.ms`. Returns whether `flush.messages` asks for a flush.
+    /// Schedules `flush.ms` after an append. Returns whether `flush.messages` requires a flush.
     pub(super) fn note_written(
         self: &Arc<Self>,
         writer: &mut Writer,
@@ -257,18 +264,18 @@ impl Log {
         Appended {
             base_offset: original.base_offset(),
             last_offset: original.last_offset,
-            // Kafka answers with the batch's timestamp here, whatever its kind.
+            // Kafka returns the batch's timestamp here, regardless of the timestamp type.
             log_append_time_ms: original.timestamp,
             log_start_offset: self.log_start_offset(),
             duplicate: true,
         }
     }
 
-    /// Refuses while the disk is full; looks whether it still is.
+    /// Fails if the disk is still full.
     pub(super) fn check_space(&self) -> Result<(), AppendError> {
         let dir = &self.context.dir;
         if dir.is_full() && !dir.is_hung() {
-            // If this fails, it is still full.
+            // On an error the directory stays marked as full.
             let _ = reserve::care_for(self.fs(), dir);
         }
         if dir.is_full() { Err(self.no_space()) } else { Ok(()) }
@@ -291,7 +298,7 @@ impl Log {
         self.write_parts(writer, &mut parts, slice::from_ref(facts), config)
     }
 
-    /// Writes batches behind the others, into the active segment.
+    /// Appends batches to the active segment's file.
     pub(super) fn write_parts(
         &self,
         writer: &mut Writer,
@@ -311,7 +318,7 @@ impl Log {
         })
     }
 
-    /// Makes the active segment's file, and the directory, if this is the first append.
+    /// Creates the active segment's file, and the partition directory, if they are missing.
     pub(super) fn make_active_file(&self, writer: &mut Writer) -> io::Result<()> {
         if writer.active.has_file() {
             return Ok(());
@@ -326,7 +333,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the partition's directory, and says in it whose it is.
+    /// Creates the partition directory and its `partition.metadata`.
     fn create_dir(&self) -> io::Result<()> {
         self.fs().create_dir_all(&self.path)?;
         match self.topic_id.get() {
@@ -335,7 +342,7 @@ impl Log {
         }
     }
 
-    /// Judges a failed write: no space passes, anything else takes the directory offline.
+    /// Handles a failed write. A full disk is temporary; other I/O errors take the directory offline.
     pub(super) fn write_error(&self, source: io::Error) -> AppendError {
         let dir = &self.context.dir;
         dir.judge_write_error(&source, &format!("cannot write to {}", self.topic_partition));
@@ -358,7 +365,7 @@ impl From<Refused> for AppendError {
 }
 
 impl Writer {
-    /// Whether the producer may append this. Gives the original of a duplicate.
+    /// Validates the batch against the producer state. Returns the original if it is a duplicate.
     fn check_producer(
         &mut self,
         producer: &ProducerBatch,
@@ -375,7 +382,7 @@ impl Writer {
         }
     }
 
-    /// The batch is in the file: takes it over into everything else.
+    /// Updates the in-memory state after the batch has been written.
     fn take_over(
         &mut self,
         header: &BatchHeader,

@@ -1,9 +1,8 @@
-//! Bringing a running log's recovery point up to its end, and writing down what a recovery from
-//! there needs: the producers (a snapshot) and the indexes of the active segment
-//! (see [`crate::segment::saved`]). A recovery then walks what was appended since, and no more.
+//! Advances the recovery point of a running log. It also saves a producer snapshot and the active segment's indexes
+//! (see [`crate::segment::saved`]), so that recovery scans only later appends.
 //!
-//! Invariant: what is written down is durable before it is; whatever cuts the log takes it back
-//! before ([`Log::forget_checkpoint`]).
+//! Invariant: the saved state describes only durable records, and is invalidated before a truncation
+//! ([`Log::invalidate_checkpoint`]).
 
 use std::io;
 use std::path::Path;
@@ -16,25 +15,25 @@ use crate::files::names;
 use crate::fs::{Fs, OpenMode, write_whole};
 use crate::segment::saved::SAVED_FILE;
 
-/// New bytes that are worth writing anything down, at least.
+/// Minimum number of new bytes for which the indexes are saved again.
 const SAVE_BYTES_MIN: u64 = 1 << 20;
-/// And the part of the segment that they must be: the file holds the indexes of all of it.
+/// The new bytes must also be this fraction (1/n) of the segment, because its whole indexes are rewritten.
 const SAVE_SHARE: u64 = 16;
 
-/// Where a log was at its last checkpoint.
+/// The position of a log at its last checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Checkpointed {
-    /// The active segment, and its size then.
+    /// The base offset and size of the active segment.
     flushed: (i64, u64),
-    /// The segment whose indexes were saved, and its size then.
+    /// The base offset and size of the segment whose indexes were saved.
     saved: Option<(i64, u64)>,
-    /// The snapshot that was taken then; that of a segment's beginning is not ours to remove.
+    /// The offset of the checkpoint's producer snapshot. It is not deleted if it is also a segment's base offset.
     snapshot: Option<i64>,
-    /// How often the log was cut.
+    /// Number of truncations.
     cuts: u64,
 }
 
-/// What is to be written down once it is durable.
+/// The state to save once the records are durable.
 struct Draft {
     offset: i64,
     base_offset: i64,
@@ -43,8 +42,7 @@ struct Draft {
 }
 
 impl Log {
-    /// About as many bytes as a recovery would have to walk now, because no checkpoint was made
-    /// since they came.
+    /// Returns roughly how many bytes a recovery would have to scan.
     pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
         let (base_offset, size) = self.checkpointed.lock().flushed;
         let segments = self.segments.load();
@@ -54,18 +52,18 @@ impl Log {
         bytes.saturating_sub(if is_there { size } else { 0 })
     }
 
-    /// Notes that all there is was found, or made, durable.
+    /// Records that the whole log is durable.
     pub(super) fn note_checkpointed(&self) {
         let active = Arc::clone(&self.lock_writer().active);
         self.checkpointed.lock().flushed = (active.base_offset(), active.size());
     }
 
-    /// Makes the log durable and writes down where it is.
+    /// Flushes the log and saves its recovery state.
     pub(crate) fn checkpoint(self: &Arc<Self>) -> Result<(), NotDurable> {
         let cuts = self.checkpointed.lock().cuts;
         let Some(draft) = self.draft() else { return Ok(()) };
         self.flush()?;
-        // Neither cut nor deleted while it is written down.
+        // Prevent truncation and deletion while the state is saved.
         let _no_sync = self.sync_lock.lock();
         self.check_writable()?;
         let mut checkpointed = self.checkpointed.lock();
@@ -75,7 +73,7 @@ impl Log {
         checkpointed.flushed = (draft.base_offset, draft.size);
         let Some(saved) = &draft.saved else { return Ok(()) };
         if let Err(error) = write(self.fs(), &self.path.join(SAVED_FILE), saved) {
-            // A recovery will walk more.
+            // This only makes a recovery scan more.
             tracing::warn!(log = %self.topic_partition, %error, "Failed to save the indexes");
             return Ok(());
         }
@@ -88,7 +86,7 @@ impl Log {
         Ok(())
     }
 
-    /// What the log is now. `None` if it is closed, or has no files.
+    /// Captures the current state. Returns `None` if the log is closed or has no files.
     fn draft(&self) -> Option<Draft> {
         let saved = self.checkpointed.lock().saved;
         let writer = self.lock_writer();
@@ -106,7 +104,7 @@ impl Log {
         Some(Draft { offset, base_offset, size, saved })
     }
 
-    /// Takes back what is written down: the log is about to be cut.
+    /// Deletes the saved state before a truncation.
     pub(super) fn forget_checkpoint(&self) -> io::Result<()> {
         let mut checkpointed = self.checkpointed.lock();
         *checkpointed = Checkpointed { cuts: checkpointed.cuts + 1, ..Checkpointed::default() };

@@ -1,5 +1,4 @@
-//! What the cleaner asks of a log: how dirty it is, what it remembers of producers, up to where it is
-//! clean.
+//! The log's interface for the cleaner: dirtiness, producer state and the first dirty offset.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,18 +13,18 @@ use super::{Log, producers};
 use crate::fs::Fs;
 use crate::segment::{Segment, SegmentError};
 
-/// One segment of a log.
+/// The cleaner's view of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentFacts {
     pub(crate) base_offset: i64,
     pub(crate) bytes: u64,
-    /// Only looked up where `min.compaction.lag.ms` asks for it.
+    /// Looked up only if `min.compaction.lag.ms` needs it.
     pub(crate) largest_timestamp: Option<i64>,
-    /// Of the first batch; only looked up where `max.compaction.lag.ms` asks for it.
+    /// The first batch's timestamp. Looked up only if `max.compaction.lag.ms` needs it.
     pub(crate) first_timestamp: Option<i64>,
 }
 
-/// What the choice goes by.
+/// The state of a log that the cleaner uses to select a log and range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFacts {
     /// All segments; the last one is active.
@@ -33,8 +32,8 @@ pub(crate) struct LogFacts {
     pub(crate) log_start_offset: i64,
     pub(crate) log_end_offset: i64,
     pub(crate) last_stable_offset: i64,
-    /// Everything before it is in the files for good. Nothing behind it is cleaned: a recovery, or
-    /// a replay of the journal, would otherwise find other bytes than were written.
+    /// Only records below this offset are cleaned. Otherwise recovery or journal replay would find different bytes than
+    /// were written.
     pub(crate) recovery_point: i64,
     /// From `cleaner-offset-checkpoint`.
     pub(crate) checkpoint: Option<i64>,
@@ -42,16 +41,16 @@ pub(crate) struct LogFacts {
     pub(crate) max_compaction_lag_ms: i64,
 }
 
-/// What the log remembers of a producer.
+/// A producer's last data offset and epoch, like Kafka's `LastRecord`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
-    /// None if all that is known of it is a transaction marker.
+    /// `None` if the producer has only a transaction marker.
     pub(crate) last_data_offset: Option<i64>,
     pub(crate) producer_epoch: i16,
 }
 
 impl Log {
-    /// The row of segments as it is now.
+    /// Returns a snapshot of the segment list.
     pub(crate) fn segment_row(&self) -> Arc<Vec<Arc<Segment>>> {
         self.segments.load_full()
     }
@@ -64,19 +63,19 @@ impl Log {
         Arc::clone(&self.path)
     }
 
-    /// The first offset that was not cleaned yet, if the log has ever been cleaned.
+    /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned.
     pub fn clean_point(&self) -> Option<i64> {
         let offset = self.clean_point.load(Ordering::Acquire);
         (offset >= 0).then_some(offset)
     }
 
-    /// Notes up to which offset the log is clean.
+    /// Sets the first offset that has not been compacted.
     pub fn set_clean_point(&self, offset: i64) {
         self.clean_point.store(offset, Ordering::Release);
     }
 
-    /// Whether every replica of the partition is in sync. While one is not, the cleaner keeps tombstones and
-    /// the markers of transactions: that replica still has what they end, and would bring it back.
+    /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,
+    /// because a lagging replica could otherwise resurrect deleted or aborted records.
     pub fn set_replicas_in_sync(&self, are_in_sync: bool) {
         self.replicas_in_sync.store(are_in_sync, Ordering::Release);
     }
@@ -85,10 +84,10 @@ impl Log {
         self.replicas_in_sync.load(Ordering::Acquire)
     }
 
-    /// Makes durable which files the log has: what was deleted does not come back. False if that
-    /// could not be done, or the log takes nothing any more.
+    /// Fsyncs the partition directory, so that deleted files do not reappear. Returns `false` if that fails or the log
+    /// is not writable.
     pub(crate) fn keep_names(&self) -> bool {
-        // Nor is the partition deleted meanwhile.
+        // The lock also prevents the deletion of the partition.
         let _no_sync = self.sync_lock.lock();
         if self.lock_to_write().is_err() {
             return false;
@@ -97,22 +96,22 @@ impl Log {
         synced.map_err(|(error, what)| self.judge_failed_sync(&error, &what)).is_ok()
     }
 
-    /// The end of the log moves back to `offset`: what comes there next was never cleaned.
+    /// Lowers the first dirty offset after a truncation to `offset`.
     pub(super) fn cut_clean_point(&self, offset: i64) {
         self.clean_point.fetch_min(offset, Ordering::AcqRel);
     }
 
-    /// Whether the log was closed or deleted.
+    /// Returns whether the log has been closed or deleted.
     pub(crate) fn is_closed(&self) -> bool {
         self.writer.lock().phase == Phase::Closed
     }
 
-    /// What the choice of a log to clean goes by.
+    /// Returns the state that the cleaner needs to select a log.
     pub(crate) fn facts(&self, now_ms: i64) -> Result<LogFacts, SegmentError> {
         let config = self.config.load();
         let segments = self.segments.load();
-        // A sync that was overtaken by a roll moves the recovery point to the end of a segment whose
-        // indexes are still to be written, by its name.
+        // An fsync that races with a roll can advance the recovery point to the end of a segment whose indexes are not
+        // written yet. That segment must not be replaced, because they are written by file name.
         let unsealed = {
             let writer = self.writer.lock();
             writer.rolled.iter().map(|segment| segment.base_offset()).min()
@@ -147,7 +146,7 @@ impl Log {
         Ok(facts)
     }
 
-    /// What is remembered of each producer, by its id.
+    /// Returns the last record of each producer, by producer ID.
     pub(crate) fn last_records(&self) -> HashMap<i64, LastRecord> {
         let last = |entry: &ProducerStateEntry| {
             let last_data_offset = Some(entry.last_data_offset()).filter(|offset| *offset >= 0);
@@ -157,15 +156,14 @@ impl Log {
         self.writer.lock().producers.active_producers().map(last).collect()
     }
 
-    /// Makes durable what is known of producers where `next` begins, behind the segments `before`. A
-    /// start from an older snapshot would miss what compaction takes away between the two: the marker
-    /// of a transaction that was open then.
+    /// Makes the producer snapshot at the start of `next` durable; `before` are the preceding segments. Recovery from
+    /// an older snapshot would miss any transaction marker that compaction removes in between.
     pub(crate) fn keep_producers_before(
         &self,
         before: &[Arc<Segment>],
         next: &Segment,
     ) -> Result<(), ReplaceError> {
-        // Nor is the partition deleted meanwhile, and made again.
+        // The lock also prevents the partition from being deleted and recreated.
         let _no_sync = self.sync_lock.lock();
         if self.lock_to_write()?.producers.is_empty() {
             return Ok(());

@@ -1,5 +1,4 @@
-//! A clean stop, after which the next start believes the files as they are; and the end of a log
-//! that is deleted.
+//! Closes a log for a clean shutdown, after which startup skips recovery, or for deletion.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use super::{Log, Writer};
 use crate::fs::replace_file_unsynced;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 
-/// Why a log was not closed cleanly: it will be recovered at the next start.
+/// An error closing a log. The next startup recovers the log.
 #[derive(Debug, Error)]
 pub enum CloseError {
     #[error(transparent)]
@@ -23,8 +22,11 @@ pub enum CloseError {
 }
 
 impl Log {
-    /// Makes everything durable, writes indexes and producer state, and takes no more appends.
-    /// Afterwards `recovery_point` is the log's end.
+    /// Rejects further appends, flushes the log, and writes its indexes and producer snapshot. The recovery point is
+    /// then the log end offset.
+    ///
+    /// # Errors
+    /// Fails if a write or fsync fails.
     pub fn close(self: &Arc<Self>) -> Result<(), CloseError> {
         if !self.lock_writer().close() {
             return Ok(());
@@ -40,16 +42,15 @@ impl Log {
             }
             self.fs().sync_dir(&self.path).map_err(failed)?;
         }
-        // Held back only where indexes of rolled segments could not be written.
+        // The recovery point stays behind if indexes or leader epochs could not be written.
         if writer.rolled.unsealed.is_empty() && !writer.epochs_unwritten {
             self.recovery_point.store(writer.next_offset, Ordering::Release);
         }
         Ok(())
     }
 
-    /// The first half of closing many logs at once: takes no more appends and writes everything
-    /// out, but syncs nothing. `None` if the log is closed already. The caller makes the whole log
-    /// directory durable and calls [`Log::end_close`] then.
+    /// The first phase of closing many logs together: rejects further appends and writes all files without an fsync.
+    /// Returns `None` if already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
     pub(crate) fn begin_close(self: &Arc<Self>) -> Result<Option<Plan>, CloseError> {
         let _no_sync = self.sync_lock.lock();
         self.check_writable().map_err(NotDurable::from)?;
@@ -80,7 +81,7 @@ impl Log {
         writer.active.write_indexes(self.fs()).map(drop)
     }
 
-    /// The second half: everything that was written out is durable.
+    /// The second phase, after the written files have become durable.
     pub(crate) fn end_close(&self, plan: Plan) {
         self.publish_durable(plan).call(self);
         let mut writer = self.lock_writer();
@@ -88,21 +89,20 @@ impl Log {
         self.recovery_point.store(writer.next_offset, Ordering::Release);
     }
 
-    /// The log has files, but neither their directory's name nor `partition.metadata` is synced.
+    /// Returns whether the log has files, but its directory entry and `partition.metadata` are not durable yet.
     pub(crate) fn is_name_unsynced(&self) -> bool {
         let writer = self.lock_writer();
         writer.names.is_folder_unsynced() && self.is_on_disk(&writer)
     }
 
-    /// Takes no more appends and forgets the disk: the partition is being deleted. Those who wait
-    /// are told.
+    /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.
     pub fn mark_deleted(self: &Arc<Self>) {
         {
             let _no_sync = self.sync_lock.lock();
             self.lock_writer().close();
-            // Not `fail`: nothing is wrong, so nothing is said.
+            // Bypass `fail`, which would log an error.
             let _ = self.failed.set("the partition was deleted".to_owned());
-            // The folder may soon be that of another topic.
+            // A recreated topic may soon reuse the directory.
             for segment in self.segments.load().iter() {
                 segment.retire();
             }

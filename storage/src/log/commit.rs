@@ -1,15 +1,12 @@
-//! Group commit: the new bytes of all logs of a directory that want to be durable, in one write to
-//! the journal and one sync.
+//! Group commit through the journal: makes the new bytes of many logs durable with one write and one fsync.
 //!
-//! A log takes part if it has little to add and everything that the journal relies on is durable:
-//! its names and `partition.metadata`. Otherwise its own files are synced, on other threads, which
-//! also settles what it owes: a log with much to add would be written twice for nothing, and one
-//! that has begun a new segment has names to sync anyway.
+//! A log takes part if it has few new bytes and its directory entries and `partition.metadata` are durable. Otherwise
+//! other threads fsync its own files, which also makes it clean in the journal. Large appends would be written twice
+//! for no gain, and a newly rolled segment needs a directory fsync anyway.
 //!
-//! The commit holds the `sync_lock` of all its logs from the plan until the result is published,
-//! so that none of them is cut or closed meanwhile. It only tries to take them: a log that is being
-//! flushed or cut waits for the next commit, and not all others for it. Those who wait are called
-//! after all locks are given back.
+//! The commit holds each log's `sync_lock` from planning to publishing, so that none is truncated or closed meanwhile.
+//! It only tries to take the locks: a busy log waits for the next commit instead of delaying the others. Waiters are
+//! notified after all locks are released.
 
 use std::sync::Arc;
 
@@ -21,24 +18,23 @@ use crate::fs::read_exact_at;
 use crate::journal::{CommitError, Dirty, Frame, Journal, PartitionKey};
 use crate::segment::Segment;
 
-/// More new bytes of one log than this are synced in its own files. Writing 64 KiB twice costs
-/// about as much as the sync of one file that it saves on a local disk (100 us and more, at about
-/// 1 GB/s), and a quarter of that on cloud volumes (1-3 ms, at 100-200 MB/s).
+/// A log with more new bytes fsyncs its own files. Writing 64 KiB twice costs about as much as the fsync that it saves
+/// on a local disk (100 us or more, at about 1 GB/s), and a quarter of it on cloud volumes (1-3 ms, at 100-200 MB/s).
 const LOG_BYTES_MAX: u64 = 64 << 10;
-/// Most bytes of all logs in one commit.
+/// Maximum total size of one commit.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
-/// How a log is to become durable.
+/// How a log becomes durable.
 enum Way<'a> {
     Journal(Part<'a>),
     Files,
-    /// It is durable already.
+    /// The log is already durable.
     None,
-    /// Somebody else is at it.
+    /// Another thread holds the log's `sync_lock`.
     Busy,
 }
 
-/// One log's part in a commit.
+/// One log's share of a commit.
 struct Part<'a> {
     log: &'a Arc<Log>,
     key: PartitionKey,
@@ -51,15 +47,15 @@ struct Part<'a> {
     _no_sync: MutexGuard<'a, ()>,
 }
 
-/// What has become of a log in a commit.
+/// The outcome of a commit for one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// Those who waited have been called.
+    /// The log is durable and its waiters have been notified.
     #[default]
     Done,
-    /// Its own files are to be synced.
+    /// The log must fsync its own files.
     ByFiles,
-    /// It is to be tried again.
+    /// The log was busy and must be retried.
     Busy,
 }
 
@@ -67,12 +63,12 @@ pub(super) enum Fate {
 pub(super) struct GroupCommit {
     /// In the order of the logs.
     pub(super) fates: Vec<Fate>,
-    /// The journal has no room.
+    /// The journal had no space.
     pub(super) is_full: bool,
 }
 
-/// Makes `logs` durable through the journal, as far as that is the way for them, and calls those
-/// who wait. `wait`: for logs that are busy, too. An error is final for the directory.
+/// Makes the eligible `logs` durable through the journal and notifies their waiters. With `wait`, blocks on busy logs
+/// instead of skipping them. An error is permanent for the directory.
 pub(super) fn commit(
     journal: &Journal,
     logs: &[Arc<Log>],
@@ -105,7 +101,7 @@ pub(super) fn commit(
     parts.retain(|(place, part)| {
         let added = part.add_to(&mut frame).is_ok();
         if !added {
-            // The sync of the files will tell what is wrong.
+            // Fsyncing the log's own files will report the error.
             by_files(*place);
         }
         added
@@ -118,7 +114,7 @@ pub(super) fn commit(
         }
         Err(error) => return Err(error),
     }
-    // One after the other, so that the locks are free when the first callback runs.
+    // Publish everything first, so that all locks are released before the first callback runs.
     let published: Vec<_> = parts.into_iter().map(|(_, part)| part.publish()).collect();
     for (log, published) in published {
         published.call(log);
@@ -163,7 +159,7 @@ impl Log {
 }
 
 impl<'a> Part<'a> {
-    /// Copies the bytes from the segment's file, where they are in the page cache.
+    /// Copies the new bytes from the segment, where they are in the page cache.
     fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
         let dirty = Dirty {
             key: self.key,

@@ -1,21 +1,21 @@
-//! The settings of one log: a topic's configuration, typed.
+//! The typed topic configs of one log.
 //!
-//! Fields have the names of Kafka's topic configs with underscores, and `Default` gives Kafka's
-//! defaults (4.4). Ranges are checked where configurations are read, not here.
+//! Fields are named after Kafka's topic configs, and `Default` has the defaults of Kafka 4.4. The code that parses
+//! configs validates their ranges.
 
-/// The topic configuration that the log engine acts on. Times are in milliseconds, sizes in
-/// bytes; -1 means "no limit" where Kafka says so.
+/// The topic configs that the log engine uses. Times are in milliseconds and sizes in bytes. As in Kafka, -1 means no
+/// limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// A segment is rolled before it grows past this size.
     pub segment_bytes: i32,
     /// A segment is rolled when its records span more than this time.
     pub segment_ms: i64,
-    /// Each segment rolls earlier by a random part of this, so that not all logs roll at once.
+    /// Maximum random time subtracted from `segment_ms`, so that logs do not all roll at once.
     pub segment_jitter_ms: i64,
     /// The largest size of an index file.
     pub segment_index_bytes: i32,
-    /// One index entry is made for about this many bytes of records.
+    /// Approximate number of bytes between index entries.
     pub index_interval_bytes: i32,
     /// Segments whose newest record is older than this are deleted; -1: never.
     pub retention_ms: i64,
@@ -25,9 +25,9 @@ pub struct LogConfig {
     pub file_delete_delay_ms: i64,
     /// The largest record batch that is accepted from a producer.
     pub max_message_bytes: i32,
-    /// The log is synced after this many messages.
+    /// The log is fsynced after this many messages.
     pub flush_messages: i64,
-    /// The log is synced when it has had unsynced messages for this long.
+    /// The log is fsynced when a message has been unflushed for this long.
     pub flush_ms: i64,
     pub cleanup_policy: CleanupPolicy,
     pub min_cleanable_dirty_ratio: f64,
@@ -45,7 +45,7 @@ pub struct LogConfig {
     pub unclean_leader_election_enable: bool,
 }
 
-/// `cleanup.policy`: a list of `delete` and `compact`; both may be on, and since Kafka 4.4 none.
+/// `cleanup.policy`. Both `delete` and `compact` may be set, or, since Kafka 4.4, neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub delete: bool,

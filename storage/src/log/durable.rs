@@ -1,20 +1,18 @@
-//! Making a log durable by its own files.
+//! Makes a log durable by fsyncing its own files.
 //!
-//! One sync covers everything that was appended before it began, so that all who wait for one log
-//! share it (`high_watermark.rs` has them). Its order:
+//! One flush covers everything appended before it began, so all waiters of a log (see `high_watermark.rs`) share it.
+//! The steps:
 //!
-//! 1. under the lock, note the end and which segments have unsynced bytes;
-//! 2. sync those segments, oldest first, then the names that are new;
-//! 3. publish the durable end and with it what readers may see, and call those who wait;
-//! 4. write the indexes of rolled segments and the leader epochs, sync them, and move the
-//!    recovery point.
+//! 1. Under the lock, record the log end offset and the segments with unsynced bytes.
+//! 2. Fsync those segments, oldest first, and then any new directory entries.
+//! 3. Publish the durable end offset and the high watermark, and notify the waiters.
+//! 4. Write and fsync the indexes of rolled segments and the leader epochs, and advance the recovery point.
 //!
-//! Small commits of many logs go through the journal instead: see `commit.rs`. The journal's
-//! promise is as good as a sync, so both publish in the same way; only the recovery point waits for
-//! the files themselves.
+//! Small appends go through the journal instead; see `commit.rs`. Both paths publish in the same way, but only this one
+//! advances the recovery point.
 //!
-//! A failed sync is final for the log directory and is never repeated: the kernel may have
-//! dropped the pages, and a second sync would lie.
+//! A failed fsync takes the log directory offline and is never retried: the kernel may have dropped the dirty pages, so
+//! a retry would falsely succeed.
 
 use std::io;
 use std::mem;
@@ -31,7 +29,7 @@ use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
-/// What a sync has to do, as it was when it began.
+/// The work of one flush, captured when it starts.
 #[derive(Debug)]
 pub(crate) struct Plan {
     end: i64,
@@ -43,15 +41,17 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Rolled segments whose bytes were not synced when it was made.
+    /// Returns the rolled segments that had unsynced bytes.
     pub(super) fn rolled(&self) -> &[Arc<Segment>] {
         &self.rolled
     }
 }
 
 impl Log {
-    /// Makes everything durable that was appended before the call, in the calling thread, by the
-    /// log's own files.
+    /// Fsyncs the log's own files on the calling thread, making all earlier appends durable.
+    ///
+    /// # Errors
+    /// Fails if the log is not writable or an fsync fails.
     pub fn flush(self: &Arc<Self>) -> Result<Durable, NotDurable> {
         let (published, end, cuts) = {
             let _one_at_a_time = self.sync_lock.lock();
@@ -70,11 +70,10 @@ impl Log {
         Ok(Durable::synced(self.durable_end()))
     }
 
-    /// Syncs the files. Returns what was synced, and up to which frame of the journal it holds what
-    /// that one holds. The caller holds `sync_lock`.
+    /// Fsyncs the files. Returns the plan and the last journal frame that it covers. The caller holds `sync_lock`.
     fn sync_by_files(&self) -> Result<(Plan, u64), NotDurable> {
         let _no_settling = self.file_lock.lock();
-        // What was settling may have failed.
+        // A concurrent background flush may have failed.
         self.check_writable()?;
         let sequence = self.context.sync_queue.journal().map_or(0, |j| j.last_sequence());
         let plan = self.lock_writer().plan_sync();
@@ -87,8 +86,8 @@ impl Log {
         }
     }
 
-    /// After a failed sync nothing is known of the disk. Without a descriptor to sync with, nothing was
-    /// tried: the disk is as good as before, but this log cannot go on as if it had been synced.
+    /// Takes the directory offline after a failed fsync. If only a file descriptor was missing, the disk is healthy and
+    /// only this log fails.
     pub(super) fn judge_failed_sync(&self, error: &io::Error, what: &str) {
         if is_out_of_descriptors(error) {
             self.fail(&format!("{what}: {error}"));
@@ -132,7 +131,7 @@ impl Log {
         self.publish_durable_end(writer, plan.end, &plan.active, plan.active_bytes)
     }
 
-    /// Everything before `end` is on stable storage, `active_bytes` of `active` among it.
+    /// Publishes that the log is durable up to `end`, including `active_bytes` of the segment `active`.
     pub(super) fn publish_durable_end(
         &self,
         mut writer: WriterGuard<'_>,
@@ -152,8 +151,8 @@ impl Log {
         self.answer_waiters(writer, high_watermark).after_sync(self)
     }
 
-    /// The files hold everything before `end`: writes what recovery would otherwise have to make
-    /// anew, and moves the recovery point. Not if the log has been cut since.
+    /// Writes the indexes and leader epochs after a flush up to `end`, and advances the recovery point. Does nothing if
+    /// the log has been truncated since.
     pub(super) fn tidy(&self, end: i64, cuts: u64) {
         let _no_sync = self.sync_lock.lock();
         if self.check_writable().is_ok() && self.lock_writer().cuts == cuts {
@@ -161,11 +160,11 @@ impl Log {
         }
     }
 
-    /// A full disk, or no descriptor, leaves it for later; the recovery point stays back then.
+    /// With a full disk or no file descriptor, the work is retried later and the recovery point stays behind.
     fn housekeeping(&self, end: i64) {
         let (unsealed, epochs) = {
             let mut writer = self.lock_writer();
-            // A log that was led but never written to has no directory for them yet.
+            // A leader that has never appended has no directory yet.
             let are_due = self.is_on_disk(&writer) && mem::take(&mut writer.epochs_unwritten);
             let epochs = are_due.then(|| writer.encode_epochs());
             (mem::take(&mut writer.rolled.unsealed), epochs)

@@ -1,9 +1,7 @@
-//! Where the log ends: offset and place in the file, published together by the writer and read by
-//! anybody without a lock.
+//! The log end offset and its file position, published together and readable without a lock.
 //!
-//! A sequence lock over atomics: the writer makes the sequence odd, writes the fields, makes it
-//! even again; a reader that meets an odd or a changed sequence reads again. The writer is inside
-//! for a few nanoseconds only.
+//! This is a seqlock: the writer makes the sequence odd, writes the fields, and makes it even again. A reader retries
+//! if the sequence is odd or has changed. The writer needs only a few nanoseconds.
 
 use std::hint::spin_loop;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
@@ -13,18 +11,18 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
 pub(crate) struct End {
     /// Offset of the next record.
     pub(crate) offset: i64,
-    /// The segment that it will be in.
+    /// Base offset of the segment for the next record.
     pub(crate) segment_base: i64,
-    /// Bytes in that segment.
+    /// Size of that segment.
     pub(crate) position: u64,
-    /// The last batch in that segment: its base offset and where it begins. Without one they are
-    /// `offset` and `position`. A reader who is at the end all the time looks for just this.
+    /// Base offset of the segment's last batch, which saves tailing readers an index lookup. If there is none, this and
+    /// `last_batch_position` equal `offset` and `position`.
     pub(crate) last_batch_offset: i64,
     pub(crate) last_batch_position: u64,
 }
 
 impl End {
-    /// The end of a segment without batches, or whose last batch is not known.
+    /// Returns the end of a segment that is empty or whose last batch is unknown.
     pub(crate) fn of_segment(offset: i64, segment_base: i64, position: u64) -> Self {
         Self {
             offset,
@@ -36,7 +34,7 @@ impl End {
     }
 }
 
-/// The published [`End`].
+/// A [`LogEnd`] behind a seqlock.
 #[derive(Debug)]
 pub(crate) struct EndMark {
     sequence: AtomicU64,
@@ -59,7 +57,7 @@ impl EndMark {
         }
     }
 
-    /// Publishes a new end. Only under the log's lock: there is one writer at a time.
+    /// Publishes a new end. The caller must hold the log's writer lock.
     pub(crate) fn publish(&self, end: End) {
         let sequence = self.sequence.load(Ordering::Relaxed);
         debug_assert_eq!(sequence % 2, 0, "one writer at a time");
@@ -69,12 +67,12 @@ impl EndMark {
         self.position.store(end.position, Ordering::Relaxed);
         self.last_batch_offset.store(end.last_batch_offset, Ordering::Relaxed);
         self.last_batch_position.store(end.last_batch_position, Ordering::Relaxed);
-        // Release for those who read the offset alone.
+        // Release ordering for readers of `offset` alone.
         self.offset.store(end.offset, Ordering::Release);
         self.sequence.store(sequence + 2, Ordering::Release);
     }
 
-    /// The offset alone.
+    /// Returns only the log end offset.
     pub(crate) fn offset(&self) -> i64 {
         self.offset.load(Ordering::Acquire)
     }

@@ -1,8 +1,7 @@
-//! `flush.ms`: which logs have to be synced when, and the thread that has it done.
+//! The timer for `flush.ms` and its thread.
 //!
-//! A log is in here at most once, and only while its `flush.ms` is set and it holds records that
-//! are not synced. The time is a parameter; the thread gets a clock, and looks at it at least once
-//! a second, since it may be set.
+//! A log is scheduled at most once, and only while `flush.ms` is set and it has unflushed records. The thread checks
+//! the clock at least once per second, because the wall clock can jump.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -17,7 +16,7 @@ use super::Log;
 
 const LOOK_INTERVAL_MS: i64 = 1000;
 
-/// A handle of the timer; clones share it.
+/// A handle to the `flush.ms` timer. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct FlushTimer {
     shared: Arc<Shared>,
@@ -31,7 +30,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The earliest on top.
+    /// Ordered by earliest deadline.
     due: BinaryHeap<Due>,
     stopped: bool,
 }
@@ -42,7 +41,7 @@ struct Due {
     log: Weak<Log>,
 }
 
-/// The timer's thread; dropping it ends and joins the thread.
+/// The timer's thread. Dropping this stops and joins it.
 #[derive(Debug)]
 pub struct FlushTimerThread {
     timer: FlushTimer,
@@ -59,7 +58,7 @@ impl FlushTimer {
         }
     }
 
-    /// Queues the logs whose time has come by `now_ms` for a sync.
+    /// Queues an fsync for the logs that are due at `now_ms`.
     pub fn fire(&self, now_ms: i64) {
         while let Some(log) = self.pop_due(now_ms) {
             let next = log.isolated("checked for flush.ms", || log.flush_if_due(now_ms));
@@ -79,7 +78,10 @@ impl FlushTimer {
         None
     }
 
-    /// Fires on a thread of its own, by this clock: the time in ms since 1970.
+    /// Starts the timer's thread. `clock` returns milliseconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be spawned.
     pub fn start(&self, clock: impl Fn() -> i64 + Send + 'static) -> io::Result<FlushTimerThread> {
         let timer = self.clone();
         let run = move || {
@@ -91,7 +93,7 @@ impl FlushTimer {
         Ok(FlushTimerThread { timer: self.clone(), thread: Some(thread) })
     }
 
-    /// Waits until something may be due. False when the thread is to end.
+    /// Waits until a flush may be due. Returns `false` if the thread must stop.
     fn wait(&self, clock: &dyn Fn() -> i64) -> bool {
         let mut state = self.shared.state.lock();
         if !state.stopped {
@@ -109,8 +111,7 @@ impl FlushTimer {
 }
 
 impl Log {
-    /// Asks for a sync if there are records that wait for one since `flush.ms`. Returns when to
-    /// look again; `None` if nothing waits for a sync.
+    /// Queues an fsync if records have been unflushed for `flush.ms`. Returns the next deadline, if there is one.
     pub(super) fn flush_if_due(self: &Arc<Self>, now_ms: i64) -> Option<i64> {
         let flush_ms = self.config.load().flush_ms;
         let mut writer = self.lock_writer();
@@ -119,7 +120,7 @@ impl Log {
             return None;
         };
         let due_ms = since_ms.saturating_add(flush_ms);
-        // A clock that was set back must not put it off.
+        // A clock that was set back must not delay the flush.
         if now_ms >= due_ms || now_ms < since_ms {
             writer.unflushed.is_in_timer = false;
             drop(writer);
@@ -135,7 +136,7 @@ impl Drop for FlushTimerThread {
         self.timer.shared.state.lock().stopped = true;
         self.timer.shared.wake.notify_all();
         if let Some(thread) = self.thread.take() {
-            // It runs nothing that panics but for a defect, which was said then.
+            // A panic of the thread has already been logged.
             let _ = thread.join();
         }
     }

@@ -1,11 +1,10 @@
-//! Append as follower: what the leader has, byte for byte, with its offsets and epochs.
+//! Appending as follower: copies the leader's batches unchanged, with their offsets and epochs.
 //!
-//! One call takes what one fetch has brought: several batches, written together. The leader has
-//! checked them; here only what can go wrong on the way is, by their checksums, and that offsets
-//! rise. They may leave gaps, where the leader has compacted.
+//! One call appends all batches of a fetch response together. The leader has validated them, so only their checksums
+//! and increasing offsets are checked. Compaction on the leader may have left gaps.
 //!
-//! Nothing is synced for it: what is committed is so because several machines have it. Where this
-//! replica becomes the only one, [`Log::set_committed`] asks for the sync.
+//! No fsync is requested, because replication provides the durability. If this replica becomes the only one in sync,
+//! [`Log::set_committed`] requests it.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -22,16 +21,16 @@ use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerBatch;
 use crate::segment::{BatchFacts, relative};
 
-/// What has come of a fetch.
+/// The result of appending a fetch response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerAppended {
-    /// Where to go on.
+    /// The offset for the next fetch.
     pub log_end_offset: i64,
     pub records: u64,
     pub bytes: usize,
 }
 
-/// Why nothing more was appended. Batches before the one that is to blame may have been.
+/// An error appending as follower. Batches before the failing one may have been appended.
 #[derive(Debug, Error)]
 pub enum FollowerAppendError {
     #[error("the leader's response is corrupt: {0}")]
@@ -40,20 +39,20 @@ pub enum FollowerAppendError {
     Damaged { offset: i64, source: BatchError },
     #[error("cannot read the transaction marker at offset {offset}: {source}")]
     Marker { offset: i64, source: ControlError },
-    /// The leader's log does not go on where this one ends.
+    /// The batch overlaps the end of this log or has invalid offsets.
     #[error("found a batch at offset {offset}, expected at least {expected}")]
     OutOfOrder { offset: i64, expected: i64 },
-    /// [`Unwritable::NotFollower`] among them.
+    /// Includes [`Unwritable::NotFollower`].
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
-    /// The disk is full or fails.
+    /// The disk is full or has failed.
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]
     Truncate(#[from] TruncateError),
 }
 
-/// A batch of the leader's that was checked.
+/// A validated batch from the leader.
 #[derive(Debug)]
 struct Incoming {
     header: BatchHeader,
@@ -61,8 +60,11 @@ struct Incoming {
 }
 
 impl Log {
-    /// Appends the whole batches at the beginning of `records`, which the leader of `leader_epoch`
-    /// has sent for this log's end. What the log has already is passed over.
+    /// Appends the complete batches in `records`, fetched from the leader of `leader_epoch`. Skips batches that the log
+    /// already has.
+    ///
+    /// # Errors
+    /// See [`FollowerAppendError`].
     pub fn append_as_follower(
         self: &Arc<Self>,
         records: &Bytes,
@@ -92,7 +94,7 @@ impl Log {
         }
         appended.log_end_offset = writer.next_offset;
         let flush = self.note_written(&mut writer, appended.bytes as u64, &config, now_ms);
-        // The leader may have said before that these are committed.
+        // The leader may already have reported these records as committed.
         self.answer_waiters(writer, high_watermark).call(self);
         if flush {
             self.flush().map_err(AppendError::from)?;
@@ -100,8 +102,8 @@ impl Log {
         Ok(appended)
     }
 
-    /// An empty log begins at the leader's first batch where that one begins before this log's end
-    /// (the leader's log starts within it) or too far behind it for one segment.
+    /// Restarts an empty log at the leader's first batch if that batch straddles the log end offset, or is too far
+    /// ahead for one segment.
     fn begin_where_leader_does(
         self: &Arc<Self>,
         incoming: &[Incoming],
@@ -119,7 +121,7 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a new segment if the next batch asks for one. Returns how many go into the active one.
+    /// Rolls a segment if the first batch requires it. Returns how many batches fit into the active segment.
     fn begin_run(
         self: &Arc<Self>,
         writer: &mut Writer,
@@ -130,14 +132,14 @@ impl Log {
         let mut facts = batches.iter().map(|batch| BatchFacts::from(&batch.header));
         let Some(first) = facts.next() else { return 0 };
         if relative(writer.next_offset, first.last_offset).is_none() {
-            // Not even a new segment would hold both ends of such a gap.
+            // The gap is too large for the relative offsets of a segment.
             writer.next_offset = first.base_offset;
         }
         self.roll_if_due(writer, config, &first, now_ms);
         1 + self.fitting_behind(&first, &writer.active, config, facts)
     }
 
-    /// Appends batches that go into the active segment with one write.
+    /// Appends batches to the active segment with one write.
     fn append_run(
         &self,
         writer: &mut Writer,
@@ -158,22 +160,22 @@ impl Log {
 }
 
 impl Writer {
-    /// The batch is in the file: takes it over into everything else.
+    /// Updates the in-memory state after the batch has been written.
     fn take_over_from_leader(&mut self, Incoming { header, marker }: &Incoming) {
         let offset = header.base_offset;
         match marker {
             Some(marker) => self.end_transaction(header, *marker, offset),
-            // A marker that compaction has taken out has nothing to end any more.
+            // Compaction has emptied this marker, so it ends no transaction.
             None if header.attributes.is_control() => {}
             None => self.producers.update(&ProducerBatch::from(header), offset),
         }
         self.note_epoch(header.partition_leader_epoch, offset);
         self.next_offset = header.next_offset();
-        // Nobody here knows which of them the leader shows its readers only when they are durable.
+        // The follower does not know which batches were `acks=all`, so it assumes that all were.
         self.unsynced_commits.add(offset);
     }
 
-    /// Returns how many records there are.
+    /// Counts the records as unflushed and returns their number.
     fn note_unflushed(&mut self, run: &[Incoming], now_ms: i64) -> u64 {
         let records = run.iter().map(|batch| batch.header.records_count);
         let records = records.map(|count| u64::try_from(count).unwrap_or(0)).sum();
@@ -186,13 +188,12 @@ fn size_of(batches: &[Incoming]) -> usize {
     batches.iter().map(|batch| batch.header.size()).sum()
 }
 
-/// The whole batches at the beginning of `records`, checked, up to the first one of an epoch that
-/// this replica does not know of yet.
+/// Validates the complete batches in `records`, stopping at the first one with an epoch above `leader_epoch`.
 fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<Incoming>, FollowerAppendError> {
     let mut incoming = Vec::new();
     for batch in split_batches(records.clone()) {
         let batch = match batch {
-            // An answer is cut at its size limit.
+            // A response may end in a partial batch at its size limit.
             Err(SplitError::Torn { .. }) => break,
             batch => batch?,
         };

@@ -1,13 +1,13 @@
-//! Which records are committed, as far as the log was told, and who waits for that.
+//! The high watermark, and the callbacks that wait for records to be committed.
 //!
-//! The log does not know of other replicas: [`Log::set_committed`] says what they have. What it adds
-//! is its own disk, where that is all there is ([`Committed::Alone`]).
+//! The log does not track other replicas; [`Log::set_committed`] reports their progress. If it is the only in-sync
+//! replica ([`CommitLimit::SoleReplica`]), the log waits for its own disk instead.
 //!
 //! Invariants:
 //!
-//! - the high watermark goes back only where the log is cut;
-//! - a wait belongs to the term in which its record was appended: the epochs in which this broker has
-//!   led without a break. With the term it ends, whatever is written at its offset later.
+//! - The high watermark decreases only on truncation.
+//! - A waiter belongs to the *term* of its append: the consecutive epochs in which this broker is leader. It fails
+//!   when the term ends, whatever is later written at its offset.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,76 +20,74 @@ use super::{Log, Unwritable};
 use crate::isolate::attempt;
 use crate::topic_partition::TopicPartition;
 
-/// What the in-sync replicas have, as whoever watches them tells the log.
+/// The limit for the high watermark, as reported by the replication layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// No other replica is in sync: the log's end is committed, but not from the first `acks=all`
-    /// batch on that is not durable here.
+    /// This is the only in-sync replica. Records are committed up to the first `acks=all` batch that is not durable.
     Alone,
-    /// The same, but nothing from this offset on: another replica is about to be in sync and has no more
-    /// yet, or alone this one does not count.
+    /// Like `SoleReplica`, but capped at this offset, because a replica that is joining the ISR has no more, or one
+    /// replica is not enough.
     AloneUpTo(i64),
-    /// All in-sync replicas, two at least, have everything before this offset. On a follower: as its
-    /// leader says, of a log that agrees with the leader's up to its end.
+    /// At least two replicas are in sync, and all have the records below this offset. On a follower that has not
+    /// diverged, this is the leader's high watermark.
     UpTo(i64),
 }
 
 impl Committed {
-    /// Whether this machine's own disk is all there is.
+    /// Returns whether durability depends only on the local disk.
     fn is_alone(self) -> bool {
         matches!(self, Committed::Alone | Committed::AloneUpTo(_))
     }
 }
 
-/// The proof that everything before an offset survives the loss of power of any one machine: it is on
-/// stable storage here, or two machines have it.
+/// Proof that the records below an offset survive a power failure of any one machine: they are on local stable storage,
+/// or on two machines.
 #[derive(Debug)]
 pub struct Durable {
     end: i64,
 }
 
 impl Durable {
-    /// After a sync that has covered everything before `end`.
+    /// Creates the proof after an fsync that covered the records below `end`.
     pub(super) fn synced(end: i64) -> Self {
         Self { end }
     }
 
-    /// Everything before this offset is durable.
+    /// Returns the offset below which all records are durable.
     pub fn end(&self) -> i64 {
         self.end
     }
 }
 
-/// Why an offset will not become durable, or will not be committed.
+/// The reason why an offset will not become durable or committed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum NotDurable {
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
-    /// What becomes of the record is decided by another leader.
+    /// Leadership has moved, and the new leader decides whether the record survives.
     #[error("this broker no longer leads the partition")]
     NotLeader,
 }
 
-/// Called once: on a sync thread, by whoever tells the log what is committed, or, if the answer is
-/// known at once, in the caller.
+/// A callback that runs once: on a sync thread, in [`Log::set_committed`], or immediately in the caller.
 pub type DurableCallback = Box<dyn FnOnce(Result<Durable, NotDurable>) + Send>;
 
-/// Called after the high watermark has moved because a sync has returned or the log was told so.
+/// A callback that runs after an fsync or [`Log::set_committed`] has advanced the high watermark.
 pub type OnHighWatermark = Arc<dyn Fn(&TopicPartition) + Send + Sync>;
 
-/// Who waits for which offset. Bounded by the requests that the broker lets in.
+/// The callbacks that wait for an offset. Their number is bounded by the broker's requests in flight.
 #[derive(Default)]
 pub(super) struct Waiters {
-    /// In which epoch the present term began; `None` on a follower.
+    /// The first epoch of the current term, or `None` on a follower.
     led_since: Option<i32>,
-    /// What the wait is for: the log's own disk, or the high watermark.
+    /// Waiters also need the local fsync, not only the high watermark.
     is_alone: bool,
     waiting: Vec<(i64, DurableCallback)>,
     /// See [`Log::request_sync`].
     after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
 
-/// Who is to be told what, once no lock is held.
+/// Callbacks to run after all locks have been released.
 #[must_use]
 pub(super) struct Answers {
     due: Vec<DurableCallback>,
@@ -108,7 +106,7 @@ impl Answers {
     pub(super) fn call(self, log: &Log) {
         for done in self.due {
             let answer = self.answer.clone().map(|end| Durable { end });
-            // A panic of one who waits is no fault of the log, and keeps no other from its answer.
+            // A panicking callback must not fail the log or the other waiters.
             attempt("a commit callback", || done(answer));
         }
         if let Some(hook) = self.on_high_watermark {
@@ -127,7 +125,7 @@ impl std::fmt::Debug for Waiters {
 }
 
 impl Waiters {
-    /// An epoch that follows on another one of this broker's belongs to the same term.
+    /// Starts a term. Consecutive epochs of this broker continue the current one.
     pub(super) fn begin_term(&mut self, epoch: i32) {
         self.led_since.get_or_insert(epoch);
     }
@@ -149,7 +147,7 @@ impl Waiters {
 }
 
 impl Log {
-    /// Where consumers stop: everything before this offset is committed.
+    /// Returns the high watermark: the offset below which records are committed and visible to consumers.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
     }
@@ -162,7 +160,7 @@ impl Log {
 
     fn apply_committed(self: &Arc<Self>, mut writer: WriterGuard<'_>, committed: Committed) {
         let committed = match (writer.role, committed) {
-            // It may be late, and of an earlier leader's log: what comes from now on is not meant.
+            // A late update may refer to an earlier leader's log, so it must not cover future appends.
             (Role::Leader { .. } | Role::Resigned { .. }, Committed::UpTo(offset)) => {
                 Committed::UpTo(offset.min(writer.next_offset))
             }
@@ -176,26 +174,26 @@ impl Log {
         self.publish_high_watermark(&mut writer);
         let has_unsynced = writer.unsynced_commits.first().is_some();
         let answers = self.answer_waiters(writer, before);
-        // Somebody may wait for what is no `acks=all` batch to this log: others were to have it.
+        // A waiter may also be waiting for a batch that was not `acks=all` and relied on replication.
         if committed.is_alone() && (has_unsynced || self.is_sync_awaited()) {
-            // Nobody has asked for one while others had the records.
+            // No fsync was requested while other replicas were in sync.
             self.context.sync_queue.push(self);
         }
         answers.call(self);
     }
 
-    /// Registers who is told when the high watermark has moved by a sync or by
-    /// [`Log::set_committed`]. Moves by an append are seen by the appender itself.
+    /// Sets the callback for when an fsync or [`Log::set_committed`] advances the high watermark. It is not called when
+    /// an append does, because the caller sees that itself.
     pub fn set_on_high_watermark(&self, hook: OnHighWatermark) {
         *self.on_high_watermark.write() = Some(hook);
     }
 
-    /// Calls `done` when everything before `end`, which this broker appended in `leader_epoch`, is
-    /// committed and survives the loss of power of any one machine: at once if it does.
+    /// Runs `callback` once the records below `end`, appended in `leader_epoch`, are committed and survive a power
+    /// failure of any one machine. Runs it immediately if they already are.
     pub fn when_committed(self: &Arc<Self>, end: i64, leader_epoch: i32, done: DurableCallback) {
         let mut waiters = self.waiters.lock();
-        // Under the lock: a sync or a truncation publishes first and looks at the waiters then, so
-        // it either finds this one or is seen here.
+        // Read under the lock. An fsync or truncation publishes before it takes the lock, so either it finds this
+        // waiter or its result is visible here.
         let safe_end = self.safe_end(waiters.is_alone);
         let answer = if waiters.led_since.is_none_or(|since| leader_epoch < since) {
             Err(NotDurable::NotLeader)
@@ -216,17 +214,17 @@ impl Log {
         done(answer);
     }
 
-    /// Queues an fsync of everything appended so far. `done` runs on a sync thread, without locks, when the next
-    /// fsync of this log completes, and replaces an earlier callback. It may never run if the log is durable
-    /// already, so check [`Log::durable_end`] after this call.
+    /// Queues an fsync of everything appended so far. `callback` runs on a sync thread, without locks, when the next
+    /// fsync of this log completes, and replaces an earlier one. It may never run if the log is durable already, so
+    /// check [`Log::durable_end`] after this call.
     pub fn request_sync(self: &Arc<Self>, done: impl FnOnce() + Send + 'static) {
         self.waiters.lock().after_sync = Some(Box::new(done));
         self.context.sync_queue.push(self);
     }
 
-    /// What `replication-offset-checkpoint` is to say, where it has said `known` so far. Nothing of a
-    /// log that was always alone: a start knows all of it. And never of records that a power cut may
-    /// take, with the log's folder.
+    /// Returns the value for `replication-offset-checkpoint`, given the current one. A log that has always been the
+    /// sole replica needs none. The value never exceeds the durable end offset, because a power failure may lose later
+    /// records and even the partition directory.
     pub(crate) fn high_watermark_to_keep(&self, known: Option<i64>) -> Option<i64> {
         let writer = self.writer.lock();
         match (writer.role, writer.committed) {
@@ -236,20 +234,20 @@ impl Log {
         }
     }
 
-    /// Whether somebody waits for what no sync has covered.
+    /// Returns whether any waiter needs records that are not durable yet.
     fn is_sync_awaited(&self) -> bool {
         let durable_end = self.durable_end();
         self.waiters.lock().waiting.iter().any(|(offset, _)| *offset > durable_end)
     }
 
-    /// Everything before it is both committed and durable.
+    /// Returns the offset below which records are both committed and durable.
     fn safe_end(&self, is_alone: bool) -> i64 {
         let committed = self.high_watermark();
         if is_alone { committed.min(self.durable_end()) } else { committed }
     }
 
-    /// After high watermark or durable end have moved: who is to be told. `before`: the high
-    /// watermark before it.
+    /// Collects the notifications after the high watermark or durable end offset has moved. `before` is the previous
+    /// high watermark.
     pub(super) fn answer_waiters(&self, writer: WriterGuard<'_>, before: i64) -> Answers {
         let has_moved = self.high_watermark() > before;
         let mut waiters = self.waiters.lock();
@@ -263,7 +261,7 @@ impl Log {
         Answers { due, answer: Ok(end), on_high_watermark, after_sync: None }
     }
 
-    /// Tells all who wait that the log directory or the log has failed.
+    /// Fails all waiters because the log or its directory has failed.
     pub(crate) fn fail_waiters(&self) -> NotDurable {
         let error = match self.check_writable() {
             Err(error) => NotDurable::from(error),
@@ -274,8 +272,8 @@ impl Log {
         error
     }
 
-    /// Publishes the high watermark, and where the undecided begins: first, so that nobody who sees a
-    /// transaction's records takes them for decided.
+    /// Publishes the high watermark. The first unstable offset is published first, so that no reader treats an open
+    /// transaction as decided.
     pub(super) fn publish_high_watermark(&self, writer: &mut Writer) {
         writer.advance_high_watermark();
         let high_watermark = writer.high_watermark;
@@ -305,12 +303,12 @@ impl Writer {
         self.high_watermark = self.high_watermark.max(committed);
     }
 
-    /// As a start finds it.
+    /// Initializes the high watermark when the log is loaded.
     pub(super) fn start_high_watermark(&mut self, offset: i64) {
         (self.high_watermark, self.committed) = (offset, Committed::UpTo(offset));
     }
 
-    /// What was said of records that are not here does not hold for those that come in their place.
+    /// Caps the commit limit at the high watermark, so that it does not apply to different records appended later.
     pub(super) fn stop_high_watermark(&mut self) {
         if let Committed::UpTo(offset) | Committed::AloneUpTo(offset) = &mut self.committed {
             *offset = self.high_watermark;

@@ -1,48 +1,49 @@
-//! Leader epochs of a partition: at which offset each epoch began (KIP-101, KIP-279).
+//! The leader epoch cache: the start offset of each leader epoch (KIP-101, KIP-279).
 //!
-//! In memory only; [`LeaderEpochCache::encode`] and [`LeaderEpochCache::decode`] are the content
-//! of the file `leader-epoch-checkpoint` in Kafka's format, which the log writes whenever a call
-//! says that the entries have changed.
+//! It does no I/O. [`LeaderEpochCache::encode`] and [`LeaderEpochCache::decode`] use Kafka's `leader-epoch-checkpoint`
+//! format; the log writes that file when a method reports a change.
 //!
-//! Invariant: epochs and start offsets both rise from entry to entry, epochs strictly.
+//! Invariant: epochs strictly increase from entry to entry, and start offsets increase.
 
 use crate::files::checkpoint::{CheckpointError, CheckpointReader, CheckpointWriter};
 
-/// File name in a partition's directory.
+/// The name of the file in a partition directory.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
+/// The epoch that stands for "unknown".
 pub const UNDEFINED_EPOCH: i32 = -1;
+/// The end offset of an unknown epoch.
 pub const UNDEFINED_EPOCH_OFFSET: i64 = -1;
 
-/// `epoch` began at `start_offset`.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
     pub epoch: i32,
     pub start_offset: i64,
 }
 
-/// The answer to OffsetForLeaderEpoch.
+/// The result of an OffsetForLeaderEpoch lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// Largest known epoch that is not above the one asked for.
+    /// The largest known epoch that does not exceed the requested one.
     pub epoch: i32,
     pub end_offset: i64,
 }
 
-/// All epochs of which the log holds records.
+/// The leader epochs of the records in a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderEpochCache {
     entries: Vec<EpochEntry>,
 }
 
 impl LeaderEpochCache {
+    /// Creates an empty cache.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Notes that the batch at `start_offset` is of `epoch`; called for every batch, in order.
-    /// Returns whether the entries changed. Entries that contradict the new one are dropped. A
-    /// negative epoch (none is known) or offset changes nothing.
+    /// Records that the batch at `start_offset` has `epoch`, dropping conflicting entries. Call it for every batch, in
+    /// order. Negative arguments are ignored. Returns whether the entries changed.
     pub fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
         if epoch < 0 || start_offset < 0 {
             return false;
@@ -62,9 +63,10 @@ impl LeaderEpochCache {
         true
     }
 
-    /// End offset of the largest epoch that is not above `epoch`: the start of the next larger
-    /// one, or `log_end_offset` for the latest. An epoch before the first known one answers with
-    /// itself and the start of the first. An epoch above all known ones is undefined.
+    /// Returns the end offset of the largest epoch up to `epoch`: the start of the next epoch, or `log_end_offset` for
+    /// the latest.
+    ///
+    /// An epoch below all known ones is returned with the start of the first. An epoch above all is undefined.
     pub fn end_offset_for_epoch(&self, epoch: i32, log_end_offset: i64) -> EpochEndOffset {
         let undefined =
             EpochEndOffset { epoch: UNDEFINED_EPOCH, end_offset: UNDEFINED_EPOCH_OFFSET };
@@ -85,15 +87,14 @@ impl LeaderEpochCache {
         }
     }
 
-    /// Epoch of the record at `offset`, if it is known.
+    /// Returns the epoch of the record at `offset`, if known.
     pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         let found = above.checked_sub(1).and_then(|index| self.entries.get(index))?;
         Some(found.epoch)
     }
 
-    /// Drops the epochs that begin at or after `end_offset`: the log was cut there. Returns
-    /// whether the entries changed.
+    /// Drops the epochs that start at or after `end_offset`. Returns whether the entries changed.
     pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
@@ -101,8 +102,8 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// Drops the epochs that lie wholly before `start_offset`, the new start of the log; the epoch
-    /// it lies in begins there from now on. Returns whether the entries changed.
+    /// Drops the epochs before the new log start offset, and moves the start of the epoch that contains it. Returns
+    /// whether the entries changed.
     pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let before = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(index) = before.checked_sub(1) else {
@@ -116,35 +117,38 @@ impl LeaderEpochCache {
         index > 0 || moved
     }
 
-    /// Forgets all epochs.
+    /// Removes all epochs.
     pub fn clear(&mut self) {
         self.entries = Vec::new();
     }
 
+    /// Returns the latest epoch.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
 
-    /// The largest epoch below `epoch`.
+    /// Returns the largest epoch below `epoch`.
     pub fn previous(&self, epoch: i32) -> Option<EpochEntry> {
         let below = self.entries.partition_point(|entry| entry.epoch < epoch);
         below.checked_sub(1).and_then(|index| self.entries.get(index)).copied()
     }
 
+    /// Returns all entries, oldest first.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
+    /// Returns whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Content of the file `leader-epoch-checkpoint`.
+    /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> Vec<u8> {
         self.encode_before(i64::MAX)
     }
 
-    /// The same, without the epochs that begin at or after `end`.
+    /// Like [`Self::encode`], without the epochs that start at or after `end`.
     pub fn encode_before(&self, end: i64) -> Vec<u8> {
         let before = self.entries.partition_point(|entry| entry.start_offset < end);
         let entries = self.entries.get(..before).unwrap_or_default();
@@ -155,8 +159,10 @@ impl LeaderEpochCache {
         writer.finish()
     }
 
-    /// Reads what [`Self::encode`] or Kafka wrote. Entries that contradict a later one are
-    /// dropped, as in Kafka.
+    /// Parses a file written by [`Self::encode`] or Kafka. As in Kafka, later entries override conflicting ones.
+    ///
+    /// # Errors
+    /// Fails if the header or any line is malformed.
     pub fn decode(file: &[u8]) -> Result<Self, CheckpointError> {
         let mut reader = CheckpointReader::new(file)?;
         let mut cache = Self::new();

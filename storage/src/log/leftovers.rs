@@ -1,16 +1,15 @@
-//! What an earlier process left in a partition's directory: files that waited for their deletion,
-//! unfinished files, indexes without a log, a compaction that was cut off. Settled before anything
-//! of the log is opened, as Kafka's `LogLoader` does it; `replace.rs` is the other side.
+//! Cleans up temporary files in a partition directory and completes interrupted segment swaps before the log is loaded,
+//! like Kafka's `LogLoader`. `replace.rs` performs the swaps.
 //!
-//! | found | is done |
+//! | file | action |
 //! |---|---|
-//! | `.deleted`, `.tmp` | removed |
-//! | `.cleaned` | removed, with every `.swap` of the same or a later segment: it was not finished |
-//! | a `.swap` of no segment | the log does not open |
-//! | any other `.swap` | the segments that it replaces are removed, then it takes their name |
-//! | an index whose segment is not there | removed |
+//! | `.deleted`, `.tmp` | deleted |
+//! | `.cleaned` | deleted, with every `.swap` of the same or a later segment, which is incomplete |
+//! | a `.swap` that is not a segment file | the log fails to open |
+//! | any other `.swap` | the segments that it replaces are deleted, then it is renamed |
+//! | an index without a segment | deleted |
 //!
-//! Every step can be cut off and begun again.
+//! Every step can be interrupted and repeated.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,7 +25,7 @@ use crate::files::names::{
 use crate::fs::{Fs, OpenMode, read_at_most};
 use crate::segment::SegmentError;
 
-/// Settles the leftovers. Returns the names of the files that stay, sorted.
+/// Cleans up `dir` and returns the sorted names of the remaining files.
 pub(super) fn settle(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
     let settling = Settling { fs, dir };
     let names = settling.names()?;
@@ -37,14 +36,14 @@ pub(super) fn settle(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogErro
     }
     let (gone, mut names): (Vec<String>, Vec<String>) =
         names.into_iter().partition(|name| is_unfinished(name));
-    // A swap file that has its `.cleaned` companions beside it was not finished either.
+    // A swap file is incomplete while `.cleaned` files remain next to it.
     let first_cleaned = gone.iter().filter_map(|name| segment_of(name, CLEANED_SUFFIX)).min();
     let (invalid, kept): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| {
         let swap = segment_of(name, SWAP_SUFFIX);
         swap.zip(first_cleaned).is_some_and(|(swap, cleaned)| swap >= cleaned)
     });
     names = kept;
-    // In this order: without its companions a swap file would pass for a finished one.
+    // Delete the swap files first: without the `.cleaned` files they would look complete.
     settling.remove(&invalid)?;
     if !invalid.is_empty() {
         settling.sync()?;
@@ -59,7 +58,7 @@ pub(super) fn settle(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogErro
     Ok(names)
 }
 
-/// A directory that is being settled.
+/// A partition directory being cleaned up.
 struct Settling<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
@@ -87,7 +86,7 @@ impl Settling<'_> {
         self.fs.sync_dir(self.dir).map_err(|error| self.failed(self.dir, error))
     }
 
-    /// Puts the swap files in the place of what they replace. Returns the names afterwards.
+    /// Replaces the old segments with the swap files. Returns the resulting file names.
     fn finish_swap(&self, names: &[String]) -> Result<Vec<String>, OpenLogError> {
         let swaps: Vec<&String> = names.iter().filter(|n| n.ends_with(SWAP_SUFFIX)).collect();
         let mut replaced = BTreeSet::new();
@@ -108,7 +107,7 @@ impl Settling<'_> {
             .cloned()
             .collect();
         self.remove(&old)?;
-        // A segment that is replaced must not come back beside the one that replaces it.
+        // A replaced segment must not reappear next to its replacement after a crash.
         self.sync()?;
         for name in &swaps {
             let (from, to) = (self.dir.join(name), name.strip_suffix(SWAP_SUFFIX));
@@ -119,7 +118,7 @@ impl Settling<'_> {
         self.names()
     }
 
-    /// The offset after the last batch of a `.log.swap` file.
+    /// Returns the offset after the last batch of a `.log.swap` file.
     fn next_offset_of_swap(&self, base: i64) -> Result<i64, OpenLogError> {
         let path = self.dir.join(format!("{base:020}{LOG_SUFFIX}{SWAP_SUFFIX}"));
         let failed = |error| self.failed(&path, error);
@@ -145,17 +144,17 @@ fn is_unfinished(name: &str) -> bool {
     [DELETED_SUFFIX, CLEANED_SUFFIX, ".tmp"].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// The base offset of a segment's file whose name has `added` behind it.
+/// Returns the base offset of a segment file whose name has the extra suffix `added`.
 fn segment_of(name: &str, added: &str) -> Option<i64> {
     any_base_offset(name.strip_suffix(added)?)
 }
 
-/// The base offset of a segment's file.
+/// Returns the base offset of any segment file.
 fn any_base_offset(name: &str) -> Option<i64> {
     SEGMENT_SUFFIXES.iter().find_map(|suffix| base_offset(name, suffix))
 }
 
-/// An index whose segment is not there. `names` is sorted.
+/// Returns whether `name` is an index without a segment. `names` must be sorted.
 fn is_orphan(name: &str, names: &[String]) -> bool {
     [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
         .iter()

@@ -1,14 +1,13 @@
-//! What could be done with a log while another thread stands still in the middle of something: for
-//! proofs, which must not wait for that thread.
+//! Reports which locks of a log are free, so that crash tests do not block on a thread that they have paused.
 
 use super::Log;
 
-/// Which locks of a log nobody holds.
+/// The locks of a log that are currently free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FreeLocks {
-    /// Not those that are held for moments only, by whoever reads or writes.
+    /// The writer lock or a segment's lock is held.
     Few,
-    /// Not those of a sync or of whatever must not run beside one.
+    /// Only `sync_lock` or `file_lock` is held.
     AllButSync,
     All,
 }

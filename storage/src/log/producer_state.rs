@@ -1,16 +1,15 @@
-//! What a partition remembers of its idempotent and transactional producers.
+//! The state of a partition's idempotent and transactional producers.
 //!
-//! Pure state: no I/O, no clock. `check` decides whether a batch may be appended, `update` takes
-//! an appended batch over; the same `update` serves the live path and the replay of a log, so both
-//! end in the same state. The bytes of its file are in [`snapshot`].
+//! It uses no I/O and no clock. `check` decides whether a batch may be appended, and `update` applies an appended
+//! batch. Live appends and log replay use the same `update`, so they reach the same state. [`snapshot`] has the file
+//! format.
 //!
 //! Invariants:
-//! - a producer id is known by at most one epoch, and its batches are of that epoch;
-//! - at most [`BATCHES_RETAINED`] batches a producer are kept, oldest first, in sequence order;
-//! - at most [`PRODUCERS_MAX`] producers are kept, beside those with an open transaction;
-//! - a transaction is `ongoing` from its first batch to its marker, and `unreplicated` from there
-//!   until readers may see the marker. The first offset of all these is the first unstable one:
-//!   what lies before it is decided.
+//! - A producer ID has one epoch, and all its retained batches belong to that epoch.
+//! - At most [`BATCHES_RETAINED`] batches are retained per producer, in sequence order.
+//! - At most [`PRODUCERS_MAX`] producers are retained, not counting those with an open transaction.
+//! - A transaction is `ongoing` from its first batch to its marker, and then `unreplicated` until the high watermark
+//!   passes the marker. The lowest first offset of all these is the first unstable offset.
 
 pub mod admission;
 mod entry;
@@ -33,17 +32,16 @@ pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_s
 pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
 pub use version::TransactionVersion;
 
-/// Producers kept for one partition. Each has written at least one batch, so the log on disk is
-/// always larger than this state; the limit keeps a client that invents producer ids from filling
-/// the memory all the same. Beyond it, those that have not written for longest are forgotten.
+/// Maximum number of producers per partition, so that a client that invents producer IDs cannot exhaust memory. Beyond
+/// it, the producers that have been idle longest are evicted.
 pub const PRODUCERS_MAX: usize = 1 << 18;
 
-/// The fields of a batch header that concern its producer.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// [`NO_SEQUENCE`] for batches that a coordinator writes in a producer's name.
+    /// [`NO_SEQUENCE`] if a coordinator writes the batch on behalf of the producer.
     pub base_sequence: i32,
     pub last_offset_delta: i32,
     pub max_timestamp: i64,
@@ -51,7 +49,7 @@ pub struct ProducerBatch {
 }
 
 impl ProducerBatch {
-    /// What a coordinator writes in a producer's name, within its transaction.
+    /// Describes a transactional batch that a coordinator writes on behalf of a producer.
     pub fn of_coordinator(producer_id: i64, producer_epoch: i16) -> Self {
         Self {
             producer_id,
@@ -63,12 +61,12 @@ impl ProducerBatch {
         }
     }
 
-    /// Whether the batch names a producer at all.
+    /// Returns whether the batch has a producer ID.
     pub fn has_producer(&self) -> bool {
         self.producer_id != NO_PRODUCER_ID
     }
 
-    /// Sequence of the last record; wraps to 0 after `i32::MAX`.
+    /// Returns the sequence of the last record, which wraps to 0 after `i32::MAX`.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE {
             NO_SEQUENCE
@@ -104,35 +102,34 @@ pub struct EndTxnMarker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
     pub producer_id: i64,
-    /// Its first record in this partition.
+    /// The offset of the transaction's first record in this partition.
     pub first_offset: i64,
-    /// The marker.
+    /// The offset of the marker.
     pub last_offset: i64,
-    /// Up to here everything is decided now: the first offset of the transactions that are still
-    /// open, or the offset after the marker.
+    /// The first offset of the oldest transaction that is still open, or else the offset after the marker.
     pub last_stable_offset: i64,
 }
 
-/// Who appends, which decides how much is checked.
+/// The source of an append, which determines the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's Produce request: everything is checked.
     Client,
-    /// A coordinator of this broker: it has no sequences, only the epoch is checked.
+    /// A local coordinator. Its batches have no sequences, so only the epoch is checked.
     Coordinator,
-    /// The partition's leader has checked already.
+    /// The partition leader, which has already checked the batch.
     Replication,
 }
 
-/// What to do with a batch that was not refused.
+/// The decision for a batch that passed the producer checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Append,
-    /// The batch is in the log already: answer with the old offsets, write nothing.
+    /// The batch is already in the log. Respond with its original offsets and write nothing.
     Duplicate(BatchMetadata),
 }
 
-/// Why a producer's batch is refused.
+/// The reason why a producer's batch or marker is rejected.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum ProducerStateError {
     /// Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER (45).
@@ -165,24 +162,25 @@ pub enum ProducerStateError {
     StaleMarker { producer_id: i64, attempt: MarkerAttempt, last: MarkerAttempt },
 }
 
-/// All producers that a partition knows.
+/// The state of all producers of a partition.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStateManager {
     producers: HashMap<i64, ProducerStateEntry>,
-    /// Open transactions: first offset and producer.
+    /// The open transactions: first offset to producer ID.
     ongoing: BTreeMap<i64, i64>,
-    /// Ended ones whose marker readers do not see yet: first offset and the marker's.
+    /// Completed transactions whose marker is not below the high watermark yet: first offset to marker offset.
     unreplicated: BTreeMap<i64, i64>,
     /// The high watermark at the last call of [`Self::remove_expired`].
     idle_below: i64,
 }
 
 impl ProducerStateManager {
+    /// Creates an empty state.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The state that a snapshot holds. Producers expired at `now_ms` are left out.
+    /// Builds the state from snapshot entries, dropping the producers that have expired at `now_ms`.
     pub fn from_entries(
         entries: Vec<ProducerStateEntry>,
         now_ms: i64,
@@ -201,10 +199,14 @@ impl ProducerStateManager {
         Self { producers, ongoing, ..Self::default() }
     }
 
-    /// Whether `batch` may be appended, as Kafka 4.4's leader decides it: a batch that is among the
-    /// last [`BATCHES_RETAINED`] is a duplicate, an older epoch is refused, a new epoch starts at
-    /// sequence 0, otherwise the sequence continues the last one. A producer that is not known
-    /// (expired, or its data deleted) may start with any sequence (KIP-360).
+    /// Checks whether `batch` may be appended, with the rules of Kafka 4.4.
+    ///
+    /// A batch among the last [`BATCHES_RETAINED`] is a duplicate. An unknown producer (expired, or its data deleted)
+    /// may start with any sequence (KIP-360).
+    ///
+    /// # Errors
+    /// Fails for an older epoch, a new epoch that does not start at sequence 0, a sequence gap, or a non-transactional
+    /// batch in an open transaction.
     pub fn check(
         &self,
         batch: &ProducerBatch,
@@ -244,18 +246,20 @@ impl ProducerStateManager {
         Ok(Verdict::Append)
     }
 
-    /// Whether the producer's transaction, that of this very epoch, has begun here and not ended.
+    /// Returns whether the producer has an open transaction with exactly this epoch.
     pub fn has_ongoing(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.producers.get(&producer_id).is_some_and(|entry| {
             entry.producer_epoch() == producer_epoch && entry.current_txn_first_offset().is_some()
         })
     }
 
-    /// Whether a marker may be appended, as Kafka 4.4 decides it: not by an older epoch of the
-    /// producer, nor by an older coordinator. Where every transaction has its own epoch, the
-    /// marker's must be newer than that of the transaction; the
-    /// same again is let through where there is no transaction to end (a repeated request), or
-    /// no newer epoch.
+    /// Checks whether a marker may be appended, with the rules of Kafka 4.4.
+    ///
+    /// If every transaction has its own epoch, the marker's epoch must exceed the current one. An equal epoch is
+    /// accepted only if no transaction is open (a retry) or the epoch is exhausted.
+    ///
+    /// # Errors
+    /// Fails if the producer epoch or the coordinator epoch is stale.
     pub fn check_marker(
         &self,
         marker: &EndTxnMarker,
@@ -286,8 +290,10 @@ impl ProducerStateManager {
         Ok(())
     }
 
-    /// Rejects a marker if this attempt, or a later one of the same coordinator epoch, is already
-    /// written. See [`MarkerFence`].
+    /// Checks that a marker is not delayed or duplicated. See [`MarkerFence`].
+    ///
+    /// # Errors
+    /// `StaleMarker` if this attempt, or a later one of the same coordinator epoch, is already written.
     pub fn check_marker_attempt(
         &self,
         marker: &EndTxnMarker,
@@ -312,8 +318,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// Takes over a data batch that lies in the log at `base_offset`. Does nothing for a batch
-    /// without a producer.
+    /// Applies a data batch that was appended at `base_offset`. Ignores batches without a producer ID.
     pub fn update(&mut self, batch: &ProducerBatch, base_offset: i64) {
         if !batch.has_producer() {
             return;
@@ -330,8 +335,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// Takes over a transaction marker that lies in the log at `offset`. Returns the transaction
-    /// it ends, none if the producer had none open in this partition.
+    /// Applies a marker that was appended at `offset`. Returns the transaction that it ends, if one was open.
     pub fn end_transaction(&mut self, marker: &EndTxnMarker, offset: i64) -> Option<CompletedTxn> {
         self.make_room_for(marker.producer_id);
         let first_offset = self
@@ -349,22 +353,20 @@ impl ProducerStateManager {
         })
     }
 
-    /// Takes over from an earlier state which transactions have a marker before `end` that readers
-    /// may not see yet.
+    /// Copies the unreplicated transactions with a marker below `end` from an earlier state.
     pub fn take_over_unreplicated(&mut self, earlier: &Self, end: i64) {
         let kept = earlier.unreplicated.iter().filter(|(_, marker)| **marker < end);
         self.unreplicated.extend(kept.map(|(first, marker)| (*first, *marker)));
     }
 
-    /// Readers may see everything before `high_watermark` now.
+    /// Drops the unreplicated transactions whose marker is below `high_watermark`.
     pub fn on_high_watermark(&mut self, high_watermark: i64) {
         if !self.unreplicated.is_empty() {
             self.unreplicated.retain(|_, marker| *marker >= high_watermark);
         }
     }
 
-    /// The first offset that belongs to a transaction which is open, or whose marker readers do
-    /// not see yet. None: everything is decided.
+    /// Returns the first offset of any transaction that is open or whose marker is not yet below the high watermark.
     pub fn first_unstable_offset(&self) -> Option<i64> {
         let first = |map: &BTreeMap<i64, i64>| map.first_key_value().map(|(first, _)| *first);
         [first(&self.ongoing), first(&self.unreplicated)].into_iter().flatten().min()
@@ -384,40 +386,42 @@ impl ProducerStateManager {
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
     }
 
-    /// Forgets everybody: the log was truncated fully.
+    /// Removes all producers, after the log has been fully truncated.
     pub fn clear(&mut self) {
         *self = Self::new();
     }
 
+    /// Returns the state of one producer.
     pub fn entry(&self, producer_id: i64) -> Option<&ProducerStateEntry> {
         self.producers.get(&producer_id)
     }
 
-    /// All producers, in no particular order.
+    /// Returns all producers, in no particular order.
     pub fn active_producers(&self) -> impl Iterator<Item = &ProducerStateEntry> {
         self.producers.values()
     }
 
-    /// Lowest first offset of the open transactions, if there are any.
+    /// Returns the first offset of the oldest open transaction.
     pub fn first_undecided_offset(&self) -> Option<i64> {
         self.first_undecided().map(|(first, _)| first)
     }
 
-    /// The open transaction that began first: its first offset and its producer.
+    /// Returns the first offset and producer ID of the oldest open transaction.
     pub fn first_undecided(&self) -> Option<(i64, i64)> {
         self.ongoing.first_key_value().map(|(first, producer_id)| (*first, *producer_id))
     }
 
+    /// Returns the number of producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
+    /// Returns whether there are no producers.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// Keeps [`PRODUCERS_MAX`]: drops a sixteenth at once, so that the search for the oldest is
-    /// paid once in many batches.
+    /// Enforces [`PRODUCERS_MAX`] before a producer is added. Evicts a sixteenth at once to amortize the sort.
     fn make_room_for(&mut self, producer_id: i64) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
@@ -440,7 +444,7 @@ fn check_sequence(
     batch: &ProducerBatch,
 ) -> Result<(), ProducerStateError> {
     if batch.producer_epoch != entry.producer_epoch() {
-        // An entry without an epoch has only been created, nothing was written with it.
+        // An entry without an epoch has no batches yet, so any sequence is valid.
         if batch.base_sequence != 0 && entry.producer_epoch() != NO_PRODUCER_EPOCH {
             return Err(ProducerStateError::NewEpochNotAtZero {
                 producer_id: batch.producer_id,

@@ -1,9 +1,8 @@
-//! Producer state on the disk: snapshots (`<offset>.snapshot`), and the replay of what lies behind
-//! the last one.
+//! Producer snapshots (`<offset>.snapshot`), and the rebuilding of producer state from them and the log.
 //!
-//! A snapshot is taken when a segment is rolled and at a clean stop. It is not synced: it carries
-//! a CRC, and a damaged one only makes the replay longer. Not so once the segments before it are
-//! deleted or cleaned: then nothing else tells of the producers in them, so it is synced before.
+//! A snapshot is written at each roll and at a clean shutdown. It is not fsynced, because it has a CRC and a corrupt
+//! one only lengthens the replay. The exception is before the preceding segments are deleted or cleaned, when it
+//! becomes the only record of their producers.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,21 +20,20 @@ use crate::segment::scan::BatchAt;
 use crate::segment::{Segment, SegmentError};
 
 pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
-/// A log of this size is read about as fast as a snapshot.
+/// A log of up to this size is replayed about as fast as a snapshot is read.
 const REPLAYED_BYTES_MAX: u64 = 64 << 10;
-/// Control batches hold one small record; a larger one is not read.
+/// Upper bound for a control batch, which holds one small record.
 const CONTROL_BATCH_BYTES_MAX: usize = 64 << 10;
 
 impl Log {
-    /// Writes the state as of the end of a log that is being closed. Of a small log without
-    /// producers that is not worth a file: the next start reads its batches as quickly.
+    /// Writes the snapshot of a closing log. Skips it for a small log without producers, which is as fast to replay.
     pub(super) fn write_last_snapshot(&self, writer: &Writer) {
         if !writer.producers.is_empty() || self.size() > REPLAYED_BYTES_MAX {
             self.write_producer_snapshot(writer);
         }
     }
 
-    /// Writes the state as of the log's end. A failure is only said: recovery replays then.
+    /// Writes a snapshot at the log end offset. A failure is only logged, because recovery can replay the log.
     pub(super) fn write_producer_snapshot(&self, writer: &Writer) {
         let path = names::path(&self.path, writer.next_offset, SNAPSHOT_SUFFIX);
         if let Err(error) = write(self.fs(), &path, &snapshot::encode(&writer.producers)) {
@@ -50,8 +48,7 @@ fn write(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_whole(&*file, bytes)
 }
 
-/// The content of the snapshot at `base_offset`, after the segments `before`, if there is no good
-/// one.
+/// Rebuilds the snapshot at `base_offset` from the segments `before` it. Returns `None` if a valid one exists.
 pub(super) fn missing_snapshot(
     fs: &dyn Fs,
     dir: &Path,
@@ -65,7 +62,7 @@ pub(super) fn missing_snapshot(
     Ok(Some(snapshot::encode(&producers)))
 }
 
-/// Makes the snapshot at `offset` durable, with this content if it is not there yet.
+/// Makes the snapshot at `offset` durable, first writing `content` if given.
 pub(super) fn keep(fs: &dyn Fs, dir: &Path, offset: i64, content: Option<&[u8]>) -> io::Result<()> {
     let path = names::path(dir, offset, SNAPSHOT_SUFFIX);
     if let Some(content) = content {
@@ -75,13 +72,13 @@ pub(super) fn keep(fs: &dyn Fs, dir: &Path, offset: i64, content: Option<&[u8]>)
     fs.sync_dir(dir)
 }
 
-/// The offsets of the snapshots in a directory, rising.
+/// Returns the offsets of the snapshots among the sorted `names`.
 pub(super) fn snapshot_offsets(names: &[String]) -> Vec<i64> {
     names.iter().filter_map(|name| names::base_offset(name, SNAPSHOT_SUFFIX)).collect()
 }
 
-/// The state at `end`: the newest good snapshot not beyond it, and a replay from there.
-/// Snapshots beyond `end`, damaged ones, and those that are of no use any more are removed.
+/// Loads the state at `end` from the newest valid snapshot and the log after it. Deletes snapshots that are beyond
+/// `end`, corrupt or obsolete.
 pub(super) fn load(
     fs: &dyn Fs,
     dir: &Path,
@@ -95,7 +92,7 @@ pub(super) fn load(
     let mut producers = ProducerStateManager::new();
     let mut from = start;
     if offsets.last().is_some_and(|last| *last > end) {
-        // They tell of what was cut off, and must not come back once there is something else.
+        // These describe truncated records and must not reappear after new ones are appended.
         let removed = remove_beyond(fs, dir, end).and_then(|kept| fs.sync_dir(dir).map(|()| kept));
         offsets = removed.map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
     }
@@ -117,7 +114,7 @@ pub(super) fn load(
             }
         }
     }
-    // Those of segments are kept for truncation; any other is older than the one in use.
+    // Snapshots at a segment's base offset are kept for truncation. The others are obsolete.
     let is_of_segment = |offset: i64| segments.iter().any(|s| s.base_offset() == offset);
     for offset in offsets.into_iter().filter(|offset| !is_of_segment(*offset)) {
         remove(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX));
@@ -126,8 +123,8 @@ pub(super) fn load(
     Ok(producers)
 }
 
-/// The state where a segment begins, by the `segments` before it and the snapshots in `dir`, of
-/// which none is removed. Nobody is expired: this is to find out whose transactions were open.
+/// Returns the state at `base_offset` from the preceding `segments` and the snapshots in `dir`. It deletes nothing and
+/// expires no producer, because the caller needs the open transactions.
 pub(super) fn state_before(
     fs: &dyn Fs,
     dir: &Path,
@@ -169,8 +166,7 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     }
 }
 
-/// Takes all batches from offset `from` on over into the state. `on_abort` is told of every
-/// transaction that is aborted.
+/// Applies all batches from offset `from` to `producers`, calling `on_abort` for each aborted transaction.
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
@@ -213,7 +209,7 @@ fn replay_batch(
         return Err(segment.corrupt(at.position, "the control batch is too large"));
     }
     if header.records_count == 0 {
-        // Compaction has taken the marker out, after everything that belonged to it.
+        // Compaction has removed the marker, after all records of its transaction.
         return Ok(());
     }
     let batch = segment.read_batch(fs, at)?;
@@ -234,7 +230,7 @@ impl From<CompletedTxn> for AbortedTxn {
     }
 }
 
-/// Removes the snapshots that lie beyond a new end of the log.
+/// Deletes the snapshots beyond `end` and returns the offsets of the rest.
 pub(super) fn remove_beyond(fs: &dyn Fs, dir: &Path, end: i64) -> io::Result<Vec<i64>> {
     let names: Vec<String> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
     let (kept, beyond) = snapshot_offsets(&names).into_iter().partition(|offset| *offset <= end);
@@ -245,7 +241,7 @@ pub(super) fn remove_beyond(fs: &dyn Fs, dir: &Path, end: i64) -> io::Result<Vec
     Ok(kept)
 }
 
-/// The path of the snapshot that was taken when the segment began.
+/// Returns the path of the snapshot at the segment's base offset.
 pub(super) fn path_of_segment(segment: &Segment) -> PathBuf {
     segment.path(SNAPSHOT_SUFFIX)
 }

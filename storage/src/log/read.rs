@@ -1,8 +1,7 @@
-//! Reading by offset: which pieces of which files to send.
+//! Reading by offset, which yields the file regions to send.
 //!
-//! No lock is taken and no record is copied; what comes back are regions of files. Only headers
-//! are looked at, to find where the first batch begins, so a damaged header is found here and
-//! damaged records by whoever reads them (every batch has a CRC).
+//! A read takes no lock and copies no records. It parses only headers, to find the first batch. It therefore detects a
+//! corrupt header, while the consumer detects corrupt records by the batch CRC.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use super::end_mark::End;
 use crate::fs::{File, read_exact_at};
 use crate::segment::{Segment, SegmentError};
 
-/// A piece of a file, whole batches from its beginning on.
+/// A byte range of a file that starts at a batch boundary.
 #[derive(Clone, Debug)]
 pub struct FileRegion {
     pub file: Arc<dyn File>,
@@ -24,14 +23,14 @@ pub struct FileRegion {
     pub len: usize,
 }
 
-/// What a read found: consecutive regions, together at most as many bytes as asked for (but for a
-/// first batch that is larger). The last batch may be cut, as in Kafka: readers expect that.
+/// The result of a read: consecutive regions within the size limit, which only the first batch may exceed. As in Kafka,
+/// the last batch may be partial.
 #[derive(Clone, Debug, Default)]
 pub struct Slices {
     pub regions: SmallVec<[FileRegion; 1]>,
 }
 
-/// Why a read failed.
+/// An error reading from a log.
 #[derive(Debug, Error)]
 pub enum ReadError {
     /// Kafka's OFFSET_OUT_OF_RANGE (1).
@@ -39,22 +38,26 @@ pub enum ReadError {
         "offset {offset} is not in the log, which has offsets {log_start_offset} to {log_end_offset}"
     )]
     OffsetOutOfRange { offset: i64, log_start_offset: i64, log_end_offset: i64 },
-    /// The disk failed or holds other bytes than were written. KAFKA_STORAGE_ERROR (56).
+    /// An I/O error or corruption. KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Segment(#[from] SegmentError),
 }
 
 impl Slices {
-    /// Bytes of all regions.
+    /// Returns the total size in bytes.
     pub fn len(&self) -> usize {
         self.regions.iter().map(|region| region.len).sum()
     }
 
+    /// Returns whether the read found no data.
     pub fn is_empty(&self) -> bool {
         self.regions.is_empty()
     }
 
-    /// Reads everything into memory: for internal topics and small answers.
+    /// Reads all regions into memory, for internal topics and small responses.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
     pub fn to_bytes(&self) -> io::Result<Bytes> {
         let mut bytes = vec![0; self.len()];
         let mut rest = bytes.as_mut_slice();
@@ -67,29 +70,31 @@ impl Slices {
     }
 }
 
-/// A row of bytes of one segment.
+/// The readable byte range of one segment.
 struct Found {
     position: u64,
-    /// Bytes of the first batch.
+    /// Size of the first batch.
     first_batch: u64,
-    /// Bytes from `position` up to what may be read.
+    /// Number of readable bytes from `position`.
     available: u64,
 }
 
-/// Where a read ended.
+/// The position at which a read ended.
 pub(super) struct ReadEnd {
     pub(super) segment: Arc<Segment>,
     pub(super) position: u64,
-    /// Base offset of the segment after it.
+    /// Base offset of the next segment.
     pub(super) next_base: Option<i64>,
 }
 
 impl Log {
-    /// The batches from the one that holds `offset` on, as far as they end before `upper_bound`
-    /// and within `max_bytes`. With `min_one_batch` the first one comes even if it is larger than
-    /// `max_bytes`; otherwise nothing comes then.
+    /// Reads up to `max_bytes`, from the batch that contains `offset` up to `upper_bound`. If the first batch exceeds
+    /// `max_bytes`, it is returned only with `min_one_batch`.
     ///
-    /// Empty when `offset` is at or after `upper_bound`.
+    /// The result is empty if `offset` is at or after `upper_bound`.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange` if `offset` is outside the log; `Segment` on an I/O error or corruption.
     pub fn read(
         &self,
         offset: i64,
@@ -103,7 +108,7 @@ impl Log {
         read.map(|(slices, _)| slices)
     }
 
-    /// As [`Log::read`], in a row of segments, and where it ended, unless nothing was found.
+    /// Like [`Log::read`] on the given segments. Also returns the end position of a non-empty read.
     pub(super) fn read_from(
         &self,
         segments: &[Arc<Segment>],
@@ -128,7 +133,7 @@ impl Log {
 
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
         let Some(start) = after.checked_sub(1) else {
-            // Retention was faster: the segment has gone since the check above.
+            // Retention has deleted the segment since the check above.
             return Err(out_of_range);
         };
         let mut room = max_bytes as u64;
@@ -142,7 +147,7 @@ impl Log {
             } else {
                 Some(Found { position: 0, first_batch: 0, available: limit })
             };
-            // Compaction may have left nothing of a segment.
+            // Compaction may have emptied a segment.
             let Some(found) = found.filter(|found| found.available > 0) else { continue };
             if slices.is_empty() && found.first_batch > room {
                 if !min_one_batch {
@@ -170,7 +175,7 @@ impl Log {
         Ok((slices, read_end))
     }
 
-    /// Bytes of `segment` whose offsets lie before `bound`.
+    /// Returns the size of the part of `segment` below offset `bound`.
     pub(super) fn limit(
         &self,
         segment: &Segment,
@@ -191,7 +196,7 @@ impl Log {
         Ok(found.map_or(size, |batch| batch.position))
     }
 
-    /// Where the batch with `offset` begins, among the first `limit` bytes of `segment`.
+    /// Finds the batch that contains `offset` within the first `limit` bytes of `segment`.
     fn find(
         &self,
         segment: &Segment,
@@ -201,7 +206,7 @@ impl Log {
     ) -> Result<Option<Found>, SegmentError> {
         let is_active = end.segment_base == segment.base_offset();
         if is_active && offset >= end.last_batch_offset {
-            // The reader follows the writer: no search is needed.
+            // A tailing reader needs no index lookup.
             let (position, first_batch) =
                 (end.last_batch_position, end.position - end.last_batch_position);
             let available = limit.saturating_sub(position);
@@ -217,7 +222,7 @@ impl Log {
     }
 }
 
-/// The segments from number `start` on, each with the base offset of the one after it.
+/// Iterates over the segments from index `start`, each with the base offset of the next.
 pub(super) fn with_next_base(
     segments: &[Arc<Segment>],
     start: usize,

@@ -1,23 +1,22 @@
-//! Opening a log that lies on the disk.
+//! Loading and recovery of an existing log.
 //!
-//! After a clean stop the files are believed: of the last segment the few batches behind the last
-//! index entry are looked at, of the others nothing. After an unclean one every segment that
-//! reaches beyond the recovery point is walked, and the first damage is judged by what was
-//! promised, not by what follows it:
+//! After a clean shutdown only the batches after the active segment's last index entry are read. After an unclean one,
+//! every segment that extends past the recovery point is scanned. The offset of the first corruption decides what
+//! happens, regardless of the data after it:
 //!
-//! - before [`OpenLog::durable_end`] it is in what was acknowledged as durable: the log does not
-//!   open, nothing is touched, the error names file, position and remedy;
-//! - at or after it, it is a write that a crash tore, or a hole that a power cut left in `acks<=1`
-//!   data: the log is cut there. What is cut off is kept in files, and said.
+//! - Below [`OpenLogParams::durable_end`], the data was acknowledged as durable. The log fails to open, nothing is
+//!   modified, and the error names the file, position and remedy.
+//! - Otherwise it is a torn write, or a hole that a power failure left in `acks<=1` data. The log is truncated
+//!   there, and the removed bytes are saved and logged.
 //!
-//! What has been recovered is synced before the log is used, since readers will see it.
+//! Recovered data is fsynced before the log is used, because consumers will see it.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `walk.rs` | walk what lies beyond the recovery point |
-//! | `cut.rs` | judge damage, cut it off |
-//! | `kept.rs` | the files that keep what was cut off |
-//! | `sync.rs` | make durable what is left |
+//! | `scan.rs` | scanning the log after the recovery point |
+//! | `truncate.rs` | truncating at a corruption |
+//! | `saved_tail.rs` | the files that hold truncated bytes |
+//! | `sync.rs` | making the result durable |
 
 mod cut;
 pub(crate) mod kept;
@@ -41,10 +40,10 @@ use crate::segment::kept::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
 
-/// Larger than any real leader epoch file.
+/// Larger than any real leader epoch checkpoint.
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
-/// What is known of a log before it is opened.
+/// The parameters for opening a log.
 #[derive(Clone, Debug)]
 pub struct OpenLog {
     pub topic_partition: TopicPartition,
@@ -55,53 +54,53 @@ pub struct OpenLog {
     pub log_start_offset: i64,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
     pub recovery_point: i64,
-    /// Everything before it was acknowledged as durable, as far as is known; what lies between the
-    /// recovery point and here is walked, but may not be cut.
+    /// Records below this offset were acknowledged as durable. Those above the recovery point are scanned but must not
+    /// be truncated.
     pub durable_end: i64,
-    /// From `cleaner-offset-checkpoint`: before it, too, compaction has left gaps.
+    /// From `cleaner-offset-checkpoint`. Compaction may have left gaps below it.
     pub clean_point: Option<i64>,
     /// From `replication-offset-checkpoint`; 0 if there is none.
     pub high_watermark: i64,
     /// The log directory was closed cleanly.
     pub clean_shutdown: bool,
-    /// The caller makes the whole log directory durable before the log is used.
+    /// Skip the fsyncs, because the caller fsyncs the whole log directory before using the log.
     pub sync_later: bool,
     pub now_ms: i64,
 }
 
-/// What opening a log has done.
+/// Statistics of a log's recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogRecovery {
-    /// Segments that were walked.
+    /// Number of segments scanned.
     pub segments_scanned: usize,
-    /// Bytes that were cut off.
+    /// Number of bytes truncated.
     pub bytes_cut: u64,
-    /// Of those, bytes that are kept in files.
+    /// Number of truncated bytes that were saved in files.
     pub bytes_kept: u64,
 }
 
-/// Why a log could not be opened.
+/// An error opening a log.
 #[derive(Debug, Error)]
 pub enum OpenLogError {
     #[error(transparent)]
     Segment(#[from] SegmentError),
     #[error("cannot open {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// Only after a clean stop.
+    /// The checkpointed log start offset is beyond the log end after a clean shutdown.
     #[error(
         "according to log-start-offset-checkpoint, {} starts at offset {log_start_offset}, but it \
          ends at offset {end}: correct the line, or remove it to keep the whole log",
         path.display()
     )]
     StartBeyondEnd { path: PathBuf, log_start_offset: i64, end: i64 },
-    /// Damage in what was durable once.
+    /// Data that was acknowledged as durable is corrupt.
     #[error(
         "{damage}; all records before offset {durable_end} were durable, so the log was not \
          truncated: `barnabas storage repair {} --dry-run` lists the data that can be saved",
         log_dir.display()
     )]
     DurableDataDamaged { damage: SegmentError, durable_end: i64, log_dir: PathBuf },
-    /// All of what was durable once is missing.
+    /// All segments are missing, although the log had durable data.
     #[error(
         "{} holds no segments, but all records before offset {durable_end} were durable: restore \
          its files, or run `barnabas storage repair {}` to restart the log at that offset",
@@ -109,12 +108,12 @@ pub enum OpenLogError {
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: i64, log_dir: PathBuf },
-    /// It looks as if a compaction had been interrupted, but none makes such a name.
+    /// A `.swap` file whose name is not that of a segment file.
     #[error("{} is not a valid compaction swap file: move it out of the directory", path.display())]
     UnfinishedCompaction { path: PathBuf },
 }
 
-/// A log on its way to being open.
+/// The state of loading a log, like Kafka's `LogLoader`.
 #[derive(Debug)]
 struct Opening<'a> {
     fs: &'a dyn Fs,
@@ -124,13 +123,16 @@ struct Opening<'a> {
     segments: Vec<Arc<Segment>>,
     epochs: LeaderEpochCache,
     epochs_changed: bool,
-    /// Their file is missing or damaged.
+    /// The leader epoch checkpoint is missing or corrupt.
     epochs_lost: bool,
     recovery: LogRecovery,
 }
 
 impl Log {
-    /// Opens the log in `open.path`, which must be a directory. It may be empty.
+    /// Opens and, if necessary, recovers the log in the directory `open.path`, which may be empty.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if durable data is corrupt or missing.
     pub fn open(
         context: LogContext,
         open: &OpenLog,
@@ -151,7 +153,7 @@ impl Log {
         let names = leftovers::settle(&*fs, &path)?;
         opening.find_segments(&names)?;
         if names.iter().any(|name| name == SEALED_SUMS_FILE) {
-            // The last segment will be written to again, whatever it was.
+            // The last segment becomes active, even if it was sealed.
             opening.forget_sums_from(opening.segments.len().saturating_sub(1))?;
         }
         opening.read_epochs()?;
@@ -177,7 +179,7 @@ impl Log {
         };
         let segments = if segments.is_empty() { vec![Arc::clone(&active)] } else { segments };
         let mut writer = Writer::new(active, next_offset);
-        // What is behind it may have to go: the leader knows, and tells.
+        // Records above the high watermark may still be truncated to match the leader.
         let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
         writer.start_high_watermark(high_watermark.min(next_offset));
         writer.producers = producers;
@@ -195,9 +197,8 @@ impl Log {
         Ok((log, recovery))
     }
 
-    /// Sets the start of a log that has just been opened. A power cut may have taken back the end
-    /// and not the start; after a clean stop a start beyond the end was not written by us, and
-    /// believing it would delete the log.
+    /// Applies the checkpointed log start offset. After a power failure it may exceed the log end offset. After a clean
+    /// shutdown that is an error, because applying it would delete the log.
     fn start_at(self: &Arc<Self>, open: &OpenLog) -> Result<(), OpenLogError> {
         let log_start_offset = open.log_start_offset;
         if log_start_offset > self.log_end_offset() {
@@ -230,7 +231,7 @@ impl Opening<'_> {
         OpenLogError::Io { path: path.to_owned(), source }
     }
 
-    /// The names are sorted, and so are the segments.
+    /// Opens the segments among the sorted `names`.
     fn find_segments(&mut self, names: &[String]) -> Result<(), OpenLogError> {
         for base in names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)) {
             let segment = Segment::existing(self.fs, Arc::clone(&self.segment_dir), base)
@@ -241,7 +242,7 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// A missing or damaged file is made anew: the batches are asked then.
+    /// Reads the leader epochs. If the file is missing or corrupt, the scan rebuilds them from the batches.
     fn read_epochs(&mut self) -> Result<(), OpenLogError> {
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
@@ -275,7 +276,7 @@ impl Opening<'_> {
         is_empty || entry.start_offset <= start
     }
 
-    /// Forgets the sums of the segments from this one on, before they are changed.
+    /// Invalidates the checksums of the segments from index `number` on, before they change.
     fn forget_sums_from(&self, number: usize) -> Result<(), OpenLogError> {
         let Some(from) = self.segments.get(number).map(|segment| segment.base_offset()) else {
             return Ok(());
@@ -284,15 +285,14 @@ impl Opening<'_> {
             .map_err(|error| self.io_error(&self.path.join(SEALED_SUMS_FILE), error))
     }
 
-    /// The offset of the next record. After an unclean stop: once the damage has been judged, and
-    /// what is left is on stable storage.
+    /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
     fn next_offset(&mut self) -> Result<i64, OpenLogError> {
         if self.segments.is_empty() {
             return self.check_end(0).map(|()| 0);
         }
         if self.open.clean_shutdown && !self.epochs_lost {
             let Some(last) = self.segments.last() else { return Ok(0) };
-            // What was stopped cleanly was durable, all of it.
+            // After a clean shutdown, the whole log was durable.
             let next_offset = last.activate(self.fs).map_err(|error| self.durable(error))?;
             return self.check_end(next_offset).map(|()| next_offset);
         }
@@ -306,7 +306,7 @@ impl Opening<'_> {
         Ok(walk.next_offset)
     }
 
-    /// A log does not end before what was durable once.
+    /// Fails if the log ends below its durable end offset.
     fn check_end(&self, next_offset: i64) -> Result<(), OpenLogError> {
         let durable_end = self.open.durable_end();
         if next_offset >= durable_end {
@@ -321,7 +321,7 @@ impl Opening<'_> {
         Err(OpenLogError::DurableDataDamaged { damage, durable_end, log_dir })
     }
 
-    /// Damage in what was durable; other errors stay what they are.
+    /// Converts a corruption into `DurableDataCorrupt` and passes other errors through.
     fn durable(&self, error: SegmentError) -> OpenLogError {
         match error {
             damage @ SegmentError::Corrupt { .. } => {
@@ -334,12 +334,12 @@ impl Opening<'_> {
 }
 
 impl OpenLog {
-    /// Everything before this offset was durable once, whoever knows it.
+    /// Returns the higher of the durable end offset and the recovery point.
     fn durable_end(&self) -> i64 {
         self.durable_end.max(self.recovery_point)
     }
 
-    /// The log directory that the partition's lies in.
+    /// Returns the log directory that contains the partition.
     fn log_dir(&self) -> PathBuf {
         self.path.parent().unwrap_or(&self.path).to_owned()
     }

@@ -1,15 +1,14 @@
-//! Putting a cleaned segment in the place of those that it was made from, by Kafka's protocol.
+//! Replaces segments with their cleaned version, using Kafka's crash-safe swap protocol.
 //!
-//! | step | on the disk | a start that finds this |
+//! | step | on disk | startup after a crash |
 //! |---|---|---|
-//! | 1 | new files and their names are synced, these end in `.cleaned` | throws them away |
-//! | 2 | each renamed to `.swap`; directory synced | `.cleaned` among them: throws all away |
-//! | 3 | old files renamed to `.deleted`; directory synced | finishes with step 4 |
-//! | 4 | `.swap` taken away from the names; directory synced | is done |
+//! | 1 | the new `.cleaned` files and the directory are fsynced | deletes them |
+//! | 2 | each is renamed to `.swap`; directory fsynced | deletes all if any is still `.cleaned` |
+//! | 3 | the old files are renamed to `.deleted`; directory fsynced | completes the swap |
+//! | 4 | the `.swap` suffix is removed; directory fsynced | nothing to do |
 //!
-//! `leftovers.rs` is the other side. The row of segments in memory is exchanged at the end; until
-//! then, and for whoever holds the old row, the old files stay open: they are opened before they
-//! lose their names.
+//! `leftovers.rs` has the startup side. The in-memory segment list is replaced last. The old files are opened before
+//! they are renamed, so readers of the old list can still use them.
 
 use std::io;
 use std::path::PathBuf;
@@ -27,15 +26,15 @@ use crate::files::names::{
 use crate::segment::cleaned::{CleanedSegment, suffixed};
 use crate::segment::{Segment, SegmentError};
 
-/// Whether segments were replaced.
+/// The outcome of replacing segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replaced {
     Done,
-    /// Retention or a truncation has taken one of them away: nothing was done.
+    /// Retention or a truncation has removed one of the segments, so nothing was replaced.
     RowHasChanged,
 }
 
-/// Why segments were not replaced.
+/// An error replacing segments.
 #[derive(Debug, Error)]
 pub(crate) enum ReplaceError {
     #[error(transparent)]
@@ -47,19 +46,19 @@ pub(crate) enum ReplaceError {
 }
 
 impl Log {
-    /// Puts `cleaned`, which is finished, in the place of `old`, neighbours in the log's row that
-    /// were synced before. The files of `cleaned` are removed unless it comes into the row.
+    /// Replaces the adjacent, fsynced segments `old` with the finished segment `cleaned`. Deletes the files of
+    /// `cleaned` if the swap does not happen.
     pub(crate) fn replace_segments(
         self: &Arc<Self>,
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
         now_ms: i64,
     ) -> Result<Replaced, ReplaceError> {
-        // Nothing else changes names in the partition's directory, and nothing is sealed.
+        // Exclude other renames in the partition directory, and sealing.
         let _no_sync = self.sync_lock.lock();
-        // That of a deleted partition may be another topic's by now.
+        // The directory of a deleted partition may already belong to another topic.
         drop(self.lock_to_write()?);
-        // Their sums go before the files do, and come again for the new one.
+        // Invalidate the old checksums first. The new segment is checksummed later.
         let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
         let sums = self.context.dir.sealed().forget(self.fs(), &self.path, is_old);
         let _sums =
@@ -72,7 +71,7 @@ impl Log {
             }
             return ready;
         }
-        // From here on a start finishes what is begun: there is no way back.
+        // From here on the swap cannot be undone: after a crash, startup completes it.
         let new = self.exchange_files(old, cleaned, now_ms);
         let new = new.map_err(|source| self.replace_error(source, "exchange"))?;
         let mut writer = self.lock_writer();
@@ -99,16 +98,16 @@ impl Log {
         let Some(place) = self.place_of(old) else { return Ok(Replaced::RowHasChanged) };
         let row = self.segments.load_full();
         for (number, segment) in old.iter().enumerate() {
-            // Kept open for those who hold the old row.
+            // Keep the file open for readers of the old segment list.
             segment.pin(self.fs())?;
             self.know_aborted(&row, place + number)?;
             segment.hold_aborted().map_err(|error| segment.io_error(error))?;
         }
-        // A start after a power cut must not write bytes of the old files into the new one.
+        // Journal replay must not write bytes of the old segments into the new one.
         let below = old.last().map_or(0, |last| last.base_offset().saturating_add(1));
         self.forget_replaced(below)?;
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
-        // With all of the first names in place, no cut leaves some of the second ones alone.
+        // Make all `.cleaned` names durable, so that a power failure cannot leave only some `.swap` files.
         self.fs().sync_dir(&self.path).map_err(failed)?;
         for suffix in cleaned.suffixes() {
             let from = cleaned.path(suffix, CLEANED_SUFFIX);
@@ -132,13 +131,13 @@ impl Log {
             let mut paths: Vec<PathBuf> =
                 SEGMENT_SUFFIXES.iter().map(|suffix| segment.path(suffix)).collect();
             if segment.base_offset() != cleaned.base_offset() {
-                // The producers as they were where no segment begins any more.
+                // The producer snapshot at a base offset that no longer exists.
                 paths.push(producers::path_of_segment(segment));
             }
             self.rename_to_deleted(paths, delay)?;
             if segment.base_offset() >= cleaned.next_offset() {
-                // A start would take this one up again, as it was. It must then also find those
-                // behind it: a tombstone without which an older record would come back.
+                // The swap file does not cover this segment, so startup would load it again. It must then also find the
+                // later ones, or a lost tombstone could resurrect an older record.
                 self.fs().sync_dir(&self.path)?;
             }
         }
@@ -148,7 +147,7 @@ impl Log {
         }
         self.fs().sync_dir(&self.path)?;
         if let Some(Ok(modified)) = modified {
-            // Retention goes by it where records have no time: not worth a failure.
+            // Only the retention of records without timestamps uses this, so a failure is not fatal.
             let path = cleaned.path(LOG_SUFFIX, "");
             if let Err(error) = self.fs().set_modified(&path, modified.modified_ms) {
                 tracing::warn!(path = %path.display(), %error, "Failed to set the modification time of a segment");
@@ -169,7 +168,7 @@ impl Log {
             let to = suffixed(&path, DELETED_SUFFIX);
             match self.fs().rename(&path, &to) {
                 Ok(()) => renamed.push(to),
-                // Not every segment has every file, and the whole partition may be being deleted.
+                // Some files are optional, and the whole partition may be under deletion.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -183,28 +182,28 @@ impl Log {
         assert!(!is_old(&writer.active), "the active segment is not replaced");
         debug_assert!(!writer.rolled.has_any_of(old));
         let mut row = Vec::clone(&self.segments.load());
-        // A roll in the meantime changed the end of the row only.
+        // A concurrent roll changes only the end of the list.
         if let Some(place) = self.place_of(old) {
             row.splice(place..place + old.len(), [new]);
         }
         self.segments.store(Arc::new(row));
     }
 
-    /// Where `old` lies in the row, whole and in one piece.
+    /// Returns the index of `old` in the segment list, if it is still there contiguously.
     fn place_of(&self, old: &[Arc<Segment>]) -> Option<usize> {
         let row = self.segments.load();
         let first = old.first()?;
         let place = row.iter().position(|segment| Arc::ptr_eq(segment, first))?;
         let there = row.get(place..place + old.len())?;
         let same = there.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b));
-        // The last one of the row is active.
+        // The last segment is active and must not be replaced.
         (same && place + old.len() < row.len()).then_some(place)
     }
 
     fn replace_error(&self, source: io::Error, what: &str) -> ReplaceError {
         let log = self.topic_partition.to_string();
         if !is_out_of_space(&source) || what == "exchange" {
-            // Half of it may have been done: which files the names stand for is not known.
+            // The swap may be half done, so the state of the files is unknown.
             let text = format!("cannot {what} the files of a cleaned segment of {log}: {source}");
             self.context.dir.take_offline(&text);
         }

@@ -1,12 +1,10 @@
-//! Cutting the beginning of a log off: by age, by size, by request. And deleting files.
+//! Retention: deletes the oldest segments by age, size or log start offset.
 //!
-//! Files are first renamed to `*.deleted`, which makes them vanish for a restart, and removed
-//! after `file.delete.delay.ms`, so that a slow reader finishes with what it has open. A full disk
-//! does not wait for that.
+//! Files are first renamed to `*.deleted`, which hides them from a restart, and removed after `file.delete.delay.ms` so
+//! that slow readers can finish. On a full disk they are removed at once.
 //!
-//! What must be durable before segments go (the name of the segment behind them, what is known of
-//! producers in them) is synced without the writer's lock: appends go on meanwhile.
-//! `storage/examples/retention_cost.rs` measures what it costs.
+//! The next segment's directory entry and the producer snapshot must be durable first. They are fsynced without the
+//! writer lock, so appends continue. `storage/examples/retention_cost.rs` measures the cost.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,22 +22,22 @@ use crate::files::names::SEGMENT_SUFFIXES;
 use crate::log::config::LogConfig;
 use crate::segment::{Segment, SegmentError};
 
-/// Files that wait for their deletion.
+/// Files scheduled for deletion.
 #[derive(Debug)]
 pub(super) struct DeletedFiles {
     delay: Delay,
     paths: Vec<PathBuf>,
 }
 
-/// What retention wants to delete, as it was when that was judged.
+/// The segments that retention has selected, and the log end offset at that time.
 #[derive(Debug)]
 pub(super) struct Deletable {
-    /// The first ones of the log's row.
+    /// A prefix of the segment list.
     segments: Vec<Arc<Segment>>,
     end_offset: i64,
 }
 
-/// Why segments were not deleted.
+/// An error deleting segments.
 #[derive(Debug, Error)]
 pub enum RetentionError {
     #[error(transparent)]
@@ -50,7 +48,7 @@ pub enum RetentionError {
     Io { log: String, source: io::Error },
 }
 
-/// Why records were not deleted.
+/// An error advancing the log start offset.
 #[derive(Debug, Error)]
 pub enum DeleteRecordsError {
     /// Kafka's OFFSET_OUT_OF_RANGE (1).
@@ -61,11 +59,13 @@ pub enum DeleteRecordsError {
 }
 
 impl Log {
-    /// Moves the log's start up to `offset`, which must not be beyond what readers may see.
-    /// Returns the new start; an offset before the old start changes nothing. Segments that lie
-    /// wholly before it go with the next [`Log::delete_old_segments`].
+    /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
+    /// [`Log::delete_old_segments`] deletes the segments before it.
     ///
-    /// The new start is on the disk when `log-start-offset-checkpoint` is.
+    /// The change is durable once `log-start-offset-checkpoint` has been written.
+    ///
+    /// # Errors
+    /// Fails if `offset` is above the high watermark or the log is not writable.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, DeleteRecordsError> {
         let mut writer = self.lock_to_write()?;
         let limit = writer.high_watermark;
@@ -87,22 +87,24 @@ impl Log {
         }
     }
 
-    /// Deletes the segments that `retention.ms`, `retention.bytes` or the log's start have made
-    /// superfluous. Returns how many. Only what readers may see is deleted.
+    /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
+    /// offset. Returns their number.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or corruption, or if the log is not writable.
     pub fn delete_old_segments(self: &Arc<Self>, now_ms: i64) -> Result<usize, RetentionError> {
         let config = self.config.load();
         if self.deletable(&config, now_ms)?.segments.is_empty() {
             return Ok(0);
         }
-        // A sync under way would write the indexes of what goes, a truncation or a compaction would
-        // change what is judged, and a partition that is deleted and made again at the same time
-        // would have its new files renamed.
+        // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
+        // change the selection; and a recreation of the partition, whose new files would be renamed.
         let _no_sync = self.sync_lock.lock();
         let deletable = self.deletable(&config, now_ms)?;
         self.delete(&deletable, now_ms, config.file_delete_delay_ms)
     }
 
-    /// The caller holds `sync_lock` since it has judged.
+    /// Deletes the selected segments. The caller has held `sync_lock` since selecting them.
     pub(super) fn delete(
         self: &Arc<Self>,
         deletable: &Deletable,
@@ -134,10 +136,9 @@ impl Log {
         Ok(old.len())
     }
 
-    /// Before segments go there is one behind them. If the active one goes too, a new one takes its
-    /// place; and the name of an empty one, which holds the next offset, is made durable. Appends go on
-    /// meanwhile: nothing is synced under the writer's lock. Returns false if an append to what was
-    /// judged has come between: the next check judges anew.
+    /// Ensures that a segment follows the deleted ones. Rolls if the active segment is deleted too, and makes an empty
+    /// successor durable, because its name holds the next offset. Nothing is fsynced under the writer lock. Returns
+    /// `false` if an append has invalidated the selection.
     fn make_way_for(self: &Arc<Self>, deletable: &Deletable) -> Result<bool, RetentionError> {
         let mut writer = self.lock_to_write()?;
         let segments = Arc::clone(&self.segments.load());
@@ -160,8 +161,8 @@ impl Log {
         Ok(true)
     }
 
-    /// What is known of producers outlives the segments `old`, after which `first` begins. Where
-    /// that cannot be, for damage or a full disk, the segments go all the same.
+    /// Persists the producer state of the segments `old`, which `first` follows. Corruption or a full disk does not
+    /// prevent the deletion.
     fn keep_producers(&self, old: &[Arc<Segment>], first: &Segment) -> Result<(), RetentionError> {
         let (fs, dir, offset) = (self.fs(), &self.path, first.base_offset());
         let warn = |why: &dyn std::fmt::Display| {
@@ -184,8 +185,8 @@ impl Log {
         }
     }
 
-    /// The segments at the front that may go. Kafka asks for the log's start, the size and the age
-    /// one after the other, each time from the front; that comes to the same.
+    /// Selects the oldest segments that may be deleted. Kafka checks start offset, size and age in separate passes,
+    /// with the same result.
     pub(super) fn deletable(
         &self,
         config: &LogConfig,
@@ -226,7 +227,7 @@ impl Log {
         Ok(deletable)
     }
 
-    /// By the records' own times; a time in the future keeps a segment until it is past.
+    /// Compares the largest record timestamp with `retention.ms`. A future timestamp delays the deletion.
     fn is_too_old(
         &self,
         segment: &Segment,
@@ -276,15 +277,14 @@ impl Log {
         self.deleted_files.lock().push(DeletedFiles { delay, paths });
     }
 
-    /// Removes the files whose time has come. What cannot be removed is said and left: the next
-    /// start removes it.
+    /// Removes the files whose delay has elapsed. A failure is logged, and the next startup removes the file.
     pub(super) fn remove_deleted_files(&self, now_ms: i64) {
-        // A reader that is slow finds its offset gone sooner: the room is needed more.
+        // On a full disk, free space matters more than slow readers.
         let is_full = self.dir().is_full();
         let is_due = |files: &mut DeletedFiles| files.delay.is_over(now_ms) || is_full;
         let due: Vec<DeletedFiles> = self.deleted_files.lock().extract_if(.., is_due).collect();
         for path in due.into_iter().flat_map(|files| files.paths) {
-            // A segment that compaction replaces again leaves files of the same names.
+            // Repeated compaction of a segment reuses these names, so the file may be gone already.
             if let Err(error) = self.fs().remove_file(&path)
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -293,7 +293,7 @@ impl Log {
         }
     }
 
-    /// Removes a segment's files at once.
+    /// Removes a segment's files immediately.
     pub(super) fn remove_files(&self, segment: &Segment) -> io::Result<()> {
         segment.retire();
         for path in self.files_of(segment)? {

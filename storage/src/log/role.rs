@@ -1,6 +1,7 @@
-//! Whether this replica leads its partition, and in which epoch. It stands inside the writer's lock,
-//! so that an append and a change of leader have an order. While the log directory is hung, role changes are
-//! deferred, so that the caller does not block. The log accepts no append until they have been applied.
+//! The replica's role and leader epoch.
+//!
+//! They are kept under the writer lock, which orders appends and leadership changes. While the log directory is hung,
+//! role changes are deferred so that the caller does not block, and appends are rejected until they are applied.
 
 use std::sync::Arc;
 
@@ -10,14 +11,13 @@ use super::producer_state::verification::Verifications;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable};
 
-/// What this replica is in its partition. A log that has just been opened follows nobody, in epoch
-/// -1.
+/// The role of this replica. A newly opened log is a follower in epoch -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Leader {
         epoch: i32,
     },
-    /// It leads on, and takes nothing more of clients: another one is about to take over.
+    /// Still the leader, but rejecting client appends because leadership is about to move.
     Resigned {
         epoch: i32,
     },
@@ -27,7 +27,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Whether a leader of `epoch` may append here.
+    /// Returns whether an append from this origin in leader epoch `epoch` is allowed.
     pub(super) fn takes(self, appends: AppendOrigin, epoch: i32) -> bool {
         match self {
             Role::Leader { epoch: own } => own == epoch,
@@ -38,14 +38,15 @@ impl Role {
 }
 
 impl Log {
+    /// Returns the current role.
     pub fn role(&self) -> Role {
         self.writer.lock().role
     }
 
-    /// This broker leads the partition in `epoch` from here on: the epoch begins at the log's end,
-    /// even if no record is ever written in it. Only with its first record it is written down: a
-    /// start takes no epoch over that begins at the end, and to be told of a new epoch must not cost
-    /// a write for each log.
+    /// Makes this replica the leader in `epoch`, which starts at the log end offset.
+    ///
+    /// The epoch is persisted only with its first record. Recovery drops an epoch that starts at the log end anyway,
+    /// and a leader change must not cost a write per log.
     ///
     /// The high watermark stays where it is until [`Log::set_committed`] is called.
     pub fn become_leader(self: &Arc<Self>, epoch: i32) {
@@ -54,7 +55,7 @@ impl Log {
 
     fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: i32) {
         let next_offset = writer.next_offset;
-        // Kafka assigns an epoch at its first batch; an earlier entry would be dropped by it.
+        // Kafka assigns an epoch at its first batch, which would drop an earlier entry.
         if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
             writer.epochs.assign(epoch, next_offset);
         }
@@ -64,8 +65,7 @@ impl Log {
         self.waiters.lock().begin_term(epoch);
     }
 
-    /// Takes no more records of clients, if this broker leads: so the next leader can have all of them
-    /// before it takes over.
+    /// Makes a leader reject further client appends, so that its successor can catch up completely.
     pub fn resign(self: &Arc<Self>) {
         self.change_or_defer(|_, mut writer| {
             if let Role::Leader { epoch } = writer.role {
@@ -74,8 +74,7 @@ impl Log {
         });
     }
 
-    /// Another broker leads the partition in `epoch`, or none does. Whoever waits for a record of
-    /// this broker's is told so, before anything of it can be cut off.
+    /// Makes this replica a follower in `epoch`. Pending waiters fail with `NotLeader` before any truncation.
     pub fn become_follower(self: &Arc<Self>, epoch: i32) {
         if !self.change_or_defer(move |log, writer| log.begin_following(writer, epoch)) {
             // Pending produce requests must not wait for the disk to learn of the new leader.
@@ -92,8 +91,7 @@ impl Log {
         answers.call(self);
     }
 
-    /// The lock, for what a follower does in `epoch`: not for what was fetched before the leader
-    /// changed.
+    /// Takes the writer lock if this replica is a follower in `epoch`, which fences data from an earlier leader.
     pub(super) fn lock_to_follow(&self, epoch: i32) -> Result<WriterGuard<'_>, Unwritable> {
         self.check_follows(self.lock_to_write()?, epoch)
     }

@@ -1,4 +1,4 @@
-//! Beginning a new segment, by Kafka's rules.
+//! Rolling a new segment, by Kafka's rules.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -8,15 +8,17 @@ use crate::log::config::LogConfig;
 use crate::segment::{BatchFacts, Segment, relative};
 
 impl Log {
-    /// Begins a new segment now, unless the active one is empty. Returns the base offset of the
-    /// active segment.
+    /// Rolls a new segment unless the active one is empty. Returns the active segment's base offset.
+    ///
+    /// # Errors
+    /// Fails if the log is not writable.
     pub fn roll(self: &Arc<Self>) -> Result<i64, Unwritable> {
         let mut writer = self.lock_to_write()?;
         self.roll_locked(&mut writer);
         Ok(writer.active.base_offset())
     }
 
-    /// Begins a new segment if `batch` must not go into the active one.
+    /// Rolls a new segment if `batch` must not go into the active one.
     pub(super) fn roll_if_due(
         self: &Arc<Self>,
         writer: &mut Writer,
@@ -43,7 +45,7 @@ impl Log {
         {
             return true;
         }
-        // Without timestamps in the records there is only the clock to go by.
+        // If the records have no timestamps, use the wall clock.
         let created_ms = active.created_ms(now_ms);
         let waited_ms = match active.first_timestamp() {
             Some(first) if first >= 0 => batch.max_timestamp.saturating_sub(first),
@@ -53,13 +55,12 @@ impl Log {
             || active.is_index_full(config.segment_index_bytes)
     }
 
-    /// How much later than its first batch the last one of a segment may be.
+    /// Returns the maximum time between a segment's first and last batch, after jitter.
     fn waits_for_ms(&self, active: &Segment, config: &LogConfig) -> i64 {
         segment_ms(config).saturating_sub(self.jitter_ms(active.base_offset(), config))
     }
 
-    /// How many of the batches behind `first` may be written together with it: those that ask for no
-    /// new segment.
+    /// Returns how many of the batches after `first` fit into the active segment without a roll.
     pub(super) fn fitting_behind(
         &self,
         first: &BatchFacts,
@@ -80,7 +81,7 @@ impl Log {
         batches.take_while(fits).count()
     }
 
-    /// A part of `segment.jitter.ms`, different for each segment and the same at each call.
+    /// Returns the segment's jitter: a deterministic pseudorandom value below `segment.jitter.ms`.
     pub(super) fn jitter_ms(&self, base_offset: i64, config: &LogConfig) -> i64 {
         let range = config.segment_jitter_ms.min(config.segment_ms);
         if range <= 0 {
@@ -101,7 +102,7 @@ impl Log {
         let new = Arc::new(Segment::new(Arc::clone(&self.segment_dir), next_offset));
         let mut segments = Vec::clone(&self.segments.load());
         if old.size() == 0 {
-            // Nothing was ever written at its base offset, and nothing will be.
+            // The empty segment's base offset will never be used.
             segments.pop();
             if let Err(error) = self.remove_files(&old) {
                 tracing::warn!(segment = %old, %error, "Failed to remove an empty segment");
@@ -115,12 +116,12 @@ impl Log {
         writer.active = new;
         writer.durable_bytes = 0;
         self.publish_end(writer, None);
-        // The old segment's bytes and indexes get to the disk in the background.
+        // Flush the old segment and its indexes in the background.
         self.context.sync_queue.push(self);
     }
 }
 
-/// How long a segment takes appends: with compaction at most `max.compaction.lag.ms`.
+/// Returns `segment.ms`, capped at `max.compaction.lag.ms` for a compacted log.
 fn segment_ms(config: &LogConfig) -> i64 {
     if config.cleanup_policy.compact {
         config.max_compaction_lag_ms.min(config.segment_ms)

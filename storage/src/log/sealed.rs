@@ -1,4 +1,4 @@
-//! The segments of a log that do not change any more, and the sums of their files.
+//! A log's sealed segments and the upkeep of their checksums.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +11,7 @@ use crate::fs::Fs;
 use crate::segment::Segment;
 
 impl Log {
-    /// Sealed segments, oldest first, each with the base offset of the one behind it. Their bytes
-    /// and indexes are on the disk: the recovery point has passed them.
+    /// Returns the segments entirely below the recovery point, oldest first, each with the next base offset.
     pub(crate) fn sealed_segments(&self) -> Vec<(Arc<Segment>, i64)> {
         let segments = self.segments.load();
         let recovery_point = self.recovery_point();
@@ -22,7 +21,7 @@ impl Log {
             .collect()
     }
 
-    /// Whether the very same segment is still in the row, and sealed.
+    /// Returns whether this exact segment is still in the log and sealed.
     pub(crate) fn is_sealed(&self, segment: &Arc<Segment>) -> bool {
         self.sealed_segments().iter().any(|(sealed, _)| Arc::ptr_eq(sealed, segment))
     }
@@ -31,7 +30,7 @@ impl Log {
         Arc::clone(&self.context.fs)
     }
 
-    /// These segments were sealed: somebody else sums them up, later.
+    /// Queues newly sealed segments for the scrubber to checksum.
     pub(super) fn sums_are_due(&self, segments: &[Arc<Segment>]) {
         if !segments.is_empty() {
             let bases = segments.iter().map(|segment| segment.base_offset());
@@ -39,13 +38,13 @@ impl Log {
         }
     }
 
-    /// Before the end of the log is cut off at `offset`: the segment that holds it and those behind
-    /// it change. The caller holds `sync_lock`, and the guard until the row of segments is changed.
+    /// Invalidates the checksums of the segments that a truncation to `offset` changes. The caller holds `sync_lock`,
+    /// and keeps the guard until the segment list is updated.
     pub(super) fn forget_sums_from(&self, offset: i64) -> io::Result<Option<MutexGuard<'_, ()>>> {
         let segments = self.segments.load();
         let behind = segments.partition_point(|segment| segment.base_offset() <= offset);
         let first = segments.get(behind.saturating_sub(1)..).unwrap_or_default();
-        // The last segment has no sums.
+        // The active segment has no checksums.
         let [first, _, ..] = first else { return Ok(None) };
         let from = first.base_offset();
         self.context.dir.sealed().forget(self.fs(), &self.path, |base| base >= from).map(Some)

@@ -1,7 +1,7 @@
-//! Settling: syncing in a log's own file what so far is durable in the journal only.
+//! Flushes data that is durable only in the journal to the log's own files.
 //!
-//! It is done when the journal is half full, before the recovery points are written, and before a
-//! log is cut. The sync itself holds up no commit of the log: it takes the `file_lock` only.
+//! This happens when the journal is half full, before recovery points are checkpointed, and before a truncation. The
+//! fsync holds only `file_lock`, so it does not delay the log's journal commits.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use super::sync_queue::SyncQueue;
 use super::{Log, Unwritable};
 use crate::journal::{CommitError, Journal, PartitionKey};
 
-/// How often room is looked for before a cut gives up.
+/// Maximum number of attempts to write an invalidation to a full journal.
 const ROOM_TRIES_MAX: usize = 3;
 
 impl Log {
-    /// Syncs the file if the journal holds bytes for it, and moves the recovery point.
+    /// Fsyncs the active segment if the log is dirty in the journal, and advances the recovery point.
     pub(super) fn settle(self: &Arc<Self>) -> Result<(), NotDurable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
         if !journal.is_in_debt(key) {
             return Ok(());
         }
         match self.settle_file(journal, key)? {
-            // The file may hold more: of that nobody was told that it is durable.
+            // The file may contain more, but that has not been published as durable.
             Some((end, cuts)) => self.tidy(end.min(self.durable_end()), cuts),
-            // A segment was rolled: the sync that this has asked for has more to do.
+            // A segment was rolled, which needs a full flush.
             None => {
                 self.flush()?;
             }
@@ -31,8 +31,8 @@ impl Log {
         Ok(())
     }
 
-    /// The part that takes time. Returns the end that the files hold now; `None` if there are
-    /// rolled segments, which need a whole sync.
+    /// Fsyncs the active segment and returns the end offset covered and the truncation count. Returns `None` if rolled
+    /// segments need a full flush.
     fn settle_file(
         &self,
         journal: &Journal,
@@ -40,7 +40,7 @@ impl Log {
     ) -> Result<Option<(i64, u64)>, NotDurable> {
         let _one_sync = self.file_lock.lock();
         self.check_writable()?;
-        // Before the look at the log: what comes later is not covered.
+        // Read this before the log's state: the fsync does not cover later frames.
         let sequence = journal.last_sequence();
         let (active, end, cuts) = {
             let writer = self.lock_writer();
@@ -57,8 +57,8 @@ impl Log {
         Ok(Some((end, cuts)))
     }
 
-    /// Before the log is cut: what stays is synced in the files, and no start ever applies what the
-    /// journal holds, or takes the log for longer. The caller holds `sync_lock`.
+    /// Fsyncs the segments and invalidates the log's journal entries before a truncation, so that replay cannot restore
+    /// truncated data. The caller holds `sync_lock`.
     pub(super) fn leave_journal(&self) -> Result<(), NotDurable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
         if journal.is_in_debt(key) {
@@ -68,9 +68,8 @@ impl Log {
         Ok(self.with_room(journal, || journal.forget_all(key, topic, 0))?)
     }
 
-    /// Before segments with base offsets below `segment_base`, synced in their files, are replaced by
-    /// others: no start ever applies what the journal holds of them. The caller may hold
-    /// `sync_lock`.
+    /// Invalidates the journal entries of the fsynced segments below `segment_base` before they are replaced. The
+    /// caller may hold `sync_lock`.
     pub(super) fn forget_replaced(&self, segment_base: i64) -> Result<(), Unwritable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
         self.check_writable()?;
@@ -78,8 +77,7 @@ impl Log {
         self.with_room(journal, || journal.forget_segments(key, topic, segment_base))
     }
 
-    /// Nothing is published: those who wait for what is going to be cut are not to be told that it
-    /// is durable.
+    /// Publishes nothing, because waiters must not see records as durable that are about to be truncated.
     fn sync_all_segments(&self, journal: &Journal, key: PartitionKey) -> Result<(), NotDurable> {
         let _one_sync = self.file_lock.lock();
         self.check_writable()?;
@@ -97,7 +95,7 @@ impl Log {
         Ok(())
     }
 
-    /// Tries again after others have settled what they owe, if the journal is full.
+    /// Runs `write`. If the journal is full, flushes the dirty logs and retries.
     fn with_room(
         &self,
         journal: &Journal,
@@ -121,14 +119,14 @@ impl Log {
 }
 
 impl SyncQueue {
-    /// Settles all debts in the calling thread, which may hold a log's `sync_lock`: no recovery
-    /// point moves.
+    /// Flushes all dirty logs on the calling thread. It advances no recovery point, because the caller may hold a log's
+    /// `sync_lock`.
     fn make_room(&self, journal: &Journal) {
         for log in self.debtors(journal) {
             if let Some((journal, key)) = log.journal()
                 && let Ok(None) = log.settle_file(journal, key)
             {
-                // Its own sync is on its way.
+                // The log needs a full flush on a sync thread.
                 self.push(&log);
             }
         }

@@ -1,13 +1,11 @@
-//! The queue of logs that want to be durable, and the threads that serve it.
+//! The queue of logs that need to become durable, and the threads that serve it.
 //!
-//! One thread takes all logs that are queued and commits them together through the directory's
-//! journal (`commit.rs`); while it waits for the disk the next group gathers. Other threads sync
-//! files: of logs that have too much for the journal, or of all logs if there is none, and of those
-//! that owe when the journal is half full (`settle.rs`).
+//! One thread commits all queued logs together through the journal (`commit.rs`); the next group accumulates while it
+//! waits for the disk. The other threads fsync files: for logs with too much data for the journal, for all logs if
+//! there is no journal, and for dirty logs when it is half full (`flush.rs`).
 //!
-//! A log is in the queue at most once, so the queue is never longer than there are logs. While a
-//! log is being synced its next wish is remembered and queued afterwards: two threads never wait
-//! for each other over one log.
+//! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
+//! afterwards, so two threads never contend for one log.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -24,10 +22,10 @@ use super::together::gather;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 
-/// After this a log is tried again that somebody else was flushing or cutting.
+/// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
 
-/// Where a log is with respect to the queue. Read and written under the queue's lock only.
+/// A log's state in the queue. Accessed only under the queue's lock.
 #[derive(Debug, Default)]
 pub(super) struct QueueState(Mutex<State>);
 
@@ -37,11 +35,11 @@ enum State {
     Idle,
     Queued,
     Syncing,
-    /// Being synced, and wanted again.
+    /// Being fsynced, with another request pending.
     SyncingAndWanted,
 }
 
-/// A handle of the queue; clones share it.
+/// A handle to the sync queue. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct SyncQueue {
     shared: Arc<Shared>,
@@ -54,25 +52,25 @@ struct Shared {
     queue: Mutex<Queue>,
     wake_commit: Condvar,
     wake_files: Condvar,
-    /// Who may owe something.
+    /// The logs that can become dirty in the journal.
     logs: Mutex<HashMap<PartitionKey, Weak<Log>>>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// For the next commit.
+    /// Logs for the next journal commit.
     wanted: Vec<Arc<Log>>,
-    /// Their own files are to be synced.
+    /// Logs whose own files must be fsynced.
     files: VecDeque<Arc<Log>>,
-    /// They owe, and the journal is getting full.
+    /// Dirty logs to flush because the journal is filling up.
     settling: VecDeque<Arc<Log>>,
-    /// Of `settling`, also those that a thread is at.
+    /// Number of logs in `dirty`, plus those being flushed.
     unsettled: usize,
     stopped: bool,
     committer_stopped: bool,
 }
 
-/// The threads that serve a queue. Dropping it ends them after the queue is empty.
+/// The threads that serve a queue. Dropping this drains the queue and stops them.
 #[derive(Debug)]
 pub struct SyncThreads {
     queue: SyncQueue,
@@ -80,21 +78,19 @@ pub struct SyncThreads {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// What a thread that syncs files does next.
+/// A task for a thread that fsyncs files.
 enum Work {
     Sync(Arc<Log>),
     Settle(Arc<Log>),
 }
 
 impl SyncQueue {
-    /// A queue without a journal that nobody serves yet: see [`SyncThreads::start`], or
-    /// [`SyncQueue::run_pending`].
+    /// Creates a queue without a journal. Serve it with [`SyncThreads::start`] or [`SyncQueue::run_pending`].
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A queue whose logs are made durable through `journal`, if there is one. `timer` is told of
-    /// what `flush.ms` asks for.
+    /// Creates a queue that commits through `journal`, if any, and schedules `flush.ms` on `timer`.
     pub fn with(journal: Option<Arc<Journal>>, timer: FlushTimer) -> Self {
         let shared = Shared { journal, timer, ..Shared::default() };
         Self { shared: Arc::new(shared) }
@@ -108,7 +104,7 @@ impl SyncQueue {
         &self.shared.timer
     }
 
-    /// Makes a log known that may come to owe something.
+    /// Registers a log that can become dirty in the journal.
     pub(super) fn register(&self, key: PartitionKey, log: &Arc<Log>) {
         if self.shared.journal.is_some() {
             self.shared.logs.lock().insert(key, Arc::downgrade(log));
@@ -127,14 +123,14 @@ impl SyncQueue {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Asks for everything to become durable that has been appended to `log` so far.
+    /// Requests that everything appended to `log` so far becomes durable.
     pub fn push(&self, log: &Arc<Log>) {
         if !gather(log) {
             self.push_all([Arc::clone(log)]);
         }
     }
 
-    /// The same for several, which the next commit takes together.
+    /// Like `push` for several logs, which the next commit takes together.
     pub(super) fn push_all(&self, logs: impl IntoIterator<Item = Arc<Log>>) {
         let mut queue = self.shared.queue.lock();
         for log in logs {
@@ -161,7 +157,7 @@ impl SyncQueue {
         }
     }
 
-    /// Does in the calling thread whatever is queued. For tests, and where there are no threads.
+    /// Runs all queued work on the calling thread, for tests and for use without threads.
     pub fn run_pending(&self) {
         loop {
             let group = self.shared.queue.lock().take_wanted();
@@ -182,29 +178,29 @@ impl SyncQueue {
         !(queue.wanted.is_empty() && queue.files.is_empty() && queue.settling.is_empty())
     }
 
-    /// What is queued is not done, as when a process dies. Queue and logs hold each other until then.
+    /// Drops the queued work, as in a crash. This breaks the reference cycle between the queue and its logs.
     pub fn abandon(&self) {
         let Queue { wanted, files, settling, .. } = std::mem::take(&mut *self.shared.queue.lock());
         drop((wanted, files, settling));
     }
 
-    /// Settles all that is owed, in the calling thread, which holds no lock of a log. Errors have
-    /// taken the directory offline.
+    /// Flushes all dirty logs on the calling thread, which must hold no log's lock. An error takes the directory
+    /// offline.
     pub fn settle_all(&self) {
         let Some(journal) = self.journal() else { return };
         for log in self.debtors(journal) {
-            // A log that is deleted owes nothing any more.
+            // A deleted log needs no flush.
             let _ = log.isolated("flushed", || log.settle());
         }
         self.write_to_journal(Journal::make_room);
     }
 
-    /// Has the journal say how far logs are durable that were synced in their own files.
+    /// Writes the durable end offsets of the logs that fsynced their own files to the journal.
     pub fn write_notes(&self) {
         self.write_to_journal(Journal::write_notes);
     }
 
-    /// A full journal has been said; anything else is final.
+    /// Ignores a full journal, which has been logged. Any other error takes the directory offline.
     fn write_to_journal(&self, write: impl Fn(&Journal) -> Result<(), CommitError>) {
         let Some(journal) = self.journal() else { return };
         if journal.dir().is_offline() {
@@ -223,8 +219,7 @@ impl SyncQueue {
         debtors.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
     }
 
-    /// Commits a group that was taken out of the queue. Without `wait` a log that is busy is put
-    /// back; returns whether there was one.
+    /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns whether any was.
     fn commit(&self, logs: Vec<Arc<Log>>, wait: bool) -> bool {
         let Some(journal) = self.journal().filter(|_| !logs.is_empty()) else { return false };
         let committed = match isolated(|| commit(journal, &logs, wait)) {
@@ -263,7 +258,7 @@ impl SyncQueue {
         is_busy
     }
 
-    /// A log has been served; perhaps it is wanted again.
+    /// Marks a log as done, or requeues it if another request has arrived.
     fn finish(&self, queue: &mut Queue, log: Arc<Log>) {
         let mut state = log.queue_state.0.lock();
         if *state == State::SyncingAndWanted {
@@ -295,7 +290,7 @@ impl SyncQueue {
                 self.finish(&mut self.shared.queue.lock(), log);
             }
             Work::Settle(log) => {
-                // What goes wrong has been said, and has taken the directory offline.
+                // An error has been logged and has taken the directory offline.
                 let _ = log.isolated("flushed", || log.settle());
                 let mut queue = self.shared.queue.lock();
                 queue.unsettled -= 1;
@@ -352,7 +347,7 @@ impl Queue {
         logs
     }
 
-    /// Somebody waits for a sync, nobody for settling.
+    /// Prefers fsyncs, which have waiters, to background flushes.
     fn take_work(&mut self) -> Option<Work> {
         if let Some(log) = self.files.pop_front() {
             *log.queue_state.0.lock() = State::Syncing;
@@ -363,8 +358,11 @@ impl Queue {
 }
 
 impl SyncThreads {
-    /// Starts `count` threads that sync files, and with a journal one that commits; none at all for
-    /// 0. Several serve several logs at the same time; one log is never synced by two.
+    /// Starts `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts none.
+    /// A log is never fsynced by two threads at once.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be spawned.
     pub fn start(queue: &SyncQueue, count: usize) -> io::Result<Self> {
         let mut started =
             Self { queue: queue.clone(), committer: None, threads: Vec::with_capacity(count) };
@@ -387,7 +385,7 @@ impl Drop for SyncThreads {
         let shared = &self.queue.shared;
         shared.queue.lock().stopped = true;
         shared.wake_commit.notify_all();
-        // Each catches the panics of what it runs.
+        // Each thread catches the panics of its work.
         if let Some(committer) = self.committer.take() {
             let _ = committer.join();
         }

@@ -1,4 +1,4 @@
-//! Tests of the log as a whole, on the file system in memory.
+//! Tests of the whole log on the in-memory file system.
 
 mod basics;
 mod checkpoints;
@@ -25,7 +25,7 @@ use crate::fs::{FaultyFs, Fs, MemFs, OpenMode};
 use crate::log::append::{AppendError, Appended, RequiredAcks};
 use crate::log::recover::{LogRecovery, OpenLog, OpenLogError};
 
-/// A log directory, its disk, and what survives a restart of the process.
+/// A log directory with its disk and the checkpointed state that survives a restart.
 struct Disk {
     mem: MemFs,
     faulty: FaultyFs,
@@ -108,7 +108,7 @@ impl Disk {
         self.try_open().unwrap().0
     }
 
-    /// Closes cleanly and opens again.
+    /// Closes the log cleanly and reopens it.
     fn restart(&mut self, log: Arc<Log>) -> Arc<Log> {
         log.close().unwrap();
         self.recovery_point = log.recovery_point();
@@ -125,7 +125,7 @@ impl Disk {
     }
 }
 
-/// A batch of `records` records with timestamps from `timestamp` on.
+/// Builds a batch of `records` records with timestamps from `timestamp` on.
 fn batch(records: usize, timestamp: i64) -> ValidatedBatch {
     build(BatchBuilder::new(), records, timestamp)
 }
@@ -150,7 +150,7 @@ fn append_all(log: &Arc<Log>, batch: &ValidatedBatch) -> Appended {
     log.lead_alone(0).append_as_leader(batch, 0, RequiredAcks::All, 0).unwrap()
 }
 
-/// Base offsets of all batches that a reader sees from `offset` on.
+/// Returns the base offsets of all batches that a consumer sees from `offset` on.
 fn batches(log: &Log, offset: i64) -> Vec<i64> {
     let bytes = read(log, offset);
     split_batches(bytes).map(|batch| batch.unwrap().header().base_offset).collect()

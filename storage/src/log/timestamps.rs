@@ -1,4 +1,4 @@
-//! Finding offsets by timestamp, exactly: down to the record, through compression.
+//! Offset lookup by timestamp, exact to the record even in compressed batches.
 
 use std::sync::Arc;
 
@@ -10,19 +10,22 @@ use crate::fs::Fs;
 use crate::segment::scan::BatchAt;
 use crate::segment::{NO_TIMESTAMP, Segment, SegmentError};
 
-/// A record found by its timestamp.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// In ms.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
     pub offset: i64,
-    /// Epoch of the leader that wrote the record; -1 if it is not known.
+    /// The leader epoch of the record's batch, or -1 if unknown.
     pub leader_epoch: i32,
 }
 
 impl Log {
-    /// The first record, by offset, whose timestamp is `timestamp` or later. None if there is none
-    /// up to the log's end; whether it may be seen already is for the caller to say.
+    /// Returns the first record with a timestamp of at least `timestamp`, if any. It searches up to the log end offset;
+    /// the caller applies the high watermark.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or corruption.
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -53,7 +56,10 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record that has the largest timestamp of all. None without timestamps.
+    /// Returns the first record with the largest timestamp, or `None` if no record has one.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or corruption.
     pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, SegmentError> {
         self.look_at_segments(|segments| self.max_timestamp_in(segments))
     }

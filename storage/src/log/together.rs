@@ -1,14 +1,14 @@
-//! Appends to several logs that are to share one sync.
+//! Lets the appends of one request to several logs share one fsync.
 //!
-//! The thread that commits starts as soon as one log wants to be durable. A request that writes to several
-//! would have the first one synced alone, and wait for a second sync for the others.
+//! The commit thread starts as soon as one log is queued. Without this, the first log would be committed alone and the
+//! others would wait for a second fsync.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::Log;
 
-/// The logs that have asked since this thread began to gather.
+/// The logs that have requested an fsync during this thread's `with_group_commit` call.
 #[derive(Default)]
 struct Gathered {
     is_gathering: bool,
@@ -19,11 +19,10 @@ thread_local! {
     static GATHERED: RefCell<Gathered> = RefCell::default();
 }
 
-/// Ends the gathering, also when it panics.
+/// Queues the deferred logs when dropped, even during a panic.
 struct Gathering;
 
-/// Does something that appends to logs and waits for none of them. All those that want to be durable
-/// by it are synced together.
+/// Runs `appends` and then queues all fsyncs that it requested together. `appends` must not wait for any of them.
 pub fn together<T>(appends: impl FnOnce() -> T) -> T {
     let is_outermost =
         GATHERED.with_borrow_mut(|gathered| !std::mem::replace(&mut gathered.is_gathering, true));
@@ -31,7 +30,7 @@ pub fn together<T>(appends: impl FnOnce() -> T) -> T {
     appends()
 }
 
-/// Takes a log that is to be synced, if this thread gathers.
+/// Defers the fsync of `log` if this thread is inside `with_group_commit`. Returns whether it did.
 pub(super) fn gather(log: &Arc<Log>) -> bool {
     GATHERED.with_borrow_mut(|gathered| {
         if gathered.is_gathering {
@@ -52,7 +51,7 @@ impl Drop for Gathering {
             let is_its = |log: &mut Arc<Log>| log.context.sync_queue.is(&queue);
             queue.push_all(logs.extract_if(.., is_its));
         }
-        // The room is kept for the next time.
+        // Keep the allocation for the next call.
         GATHERED.with_borrow_mut(|gathered| gathered.logs = logs);
     }
 }

@@ -1,13 +1,11 @@
-//! What a log knows of transactions: where the undecided begins, which ones were aborted, and the
-//! markers that end them.
+//! Transactions in a log: the last stable offset, aborted transactions and markers.
 //!
-//! Producer state holds what is open (see [`crate::log::producer_state`]); the transaction index of
-//! each segment holds what was aborted by a marker in it. An entry is in the index before the
-//! last stable offset passes the marker, so whoever reads up to that offset finds all entries
-//! that concern him.
+//! The producer state tracks open transactions (see [`crate::log::producer_state`]). Each segment's transaction index
+//! lists those aborted by a marker in it. An entry is added before the last stable offset passes its marker, so a read
+//! up to that offset finds all relevant entries.
 //!
-//! An index that is missing beside the others, damaged, or of a segment that a recovery has
-//! walked, is made anew from the log.
+//! An index is rebuilt from the log if it is corrupt, if it is missing together with the other indexes, or if recovery
+//! has scanned its segment.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,47 +25,50 @@ use crate::log::producer_state::{
 use crate::segment::index::txn::AbortedTxn;
 use crate::segment::{Segment, SegmentError};
 
-/// The end of a transaction, as its coordinator asks for it.
+/// A coordinator's request to write a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransaction {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub marker: EndTransactionMarker,
-    /// How the client made the transaction: it decides which epochs the marker may have.
+    /// The producer's transaction version, which determines the valid marker epochs.
     pub version: TransactionVersion,
     /// `None` for a marker from an admin client, or from a broker of an earlier release. The log checks
     /// the attempt and the leader epoch. The caller checks the rest of the target.
     pub fence: Option<MarkerFence>,
 }
 
-/// What a reader with `read_committed` gets: records up to the last stable offset, and the
-/// transactions among them that are to be skipped, by first offset.
+/// The result of a `read_committed` read: records up to the last stable offset, and the aborted transactions among
+/// them, sorted by first offset.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedRead {
     pub slices: Slices,
     pub aborted: Vec<AbortedTxn>,
-    /// Where it stops.
+    /// The upper bound of the read.
     pub last_stable_offset: i64,
 }
 
 impl Log {
-    /// What a reader with `read_committed` may see: everything before it is decided. Never beyond
-    /// [`Log::high_watermark`] as it was before the call.
+    /// Returns the last stable offset (LSO), the limit for `read_committed` consumers. It never exceeds the
+    /// [`Log::high_watermark`] read at the start of the call.
     pub fn last_stable_offset(&self) -> i64 {
-        // In this order: a transaction that begins lowers the second before it raises the first.
+        // Read in this order: a new transaction lowers the first unstable offset before it raises the high watermark.
         let high_watermark = self.high_watermark();
         let first_unstable = self.first_unstable.load(Ordering::Acquire);
         high_watermark.min(first_unstable.max(self.log_start_offset()))
     }
 
-    /// The producer whose open transaction keeps readers with `read_committed` at this offset. `None`:
-    /// all that is before it is decided, and replicas may lack the marker.
+    /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
+    /// transaction is open there, although a marker may not be replicated yet.
     pub fn holder_at(&self, offset: i64) -> Option<i64> {
         let (first, producer_id) = self.writer.lock().producers.first_undecided()?;
         (first <= offset).then_some(producer_id)
     }
 
-    /// As [`Log::read`] for readers with `read_committed`.
+    /// Like [`Log::read`], for `read_committed` consumers.
+    ///
+    /// # Errors
+    /// The errors of [`Log::read`].
     pub fn read_committed(
         &self,
         offset: i64,
@@ -75,7 +76,7 @@ impl Log {
         min_one_batch: bool,
     ) -> Result<CommittedRead, ReadError> {
         let bound = self.last_stable_offset();
-        // One row for both: what is aborted in a segment that has left the row is not found.
+        // Use one segment list for both, or the aborted transactions of a replaced segment would be missed.
         self.look_at_segments(|segments| {
             let read = self.read_from(segments, offset, max_bytes, bound, min_one_batch)?;
             self.with_aborted(segments, offset, bound, read)
@@ -92,7 +93,7 @@ impl Log {
         let Some(end) = end else {
             return Ok(CommittedRead { last_stable_offset: bound, ..CommittedRead::default() });
         };
-        // As Kafka, which names a few transactions too many: what costs little to find out.
+        // Like Kafka, use a cheap upper bound, which may list a few transactions too many.
         let upper = match end.segment.offset_bound(self.fs(), end.position)? {
             Some(offset) => offset,
             None => end.next_base.unwrap_or_else(|| self.log_end_offset()),
@@ -101,8 +102,11 @@ impl Log {
         Ok(CommittedRead { slices, aborted, last_stable_offset: bound })
     }
 
-    /// The aborted transactions that have records in `from..to`, by first offset. Whatever is
-    /// before the last stable offset has its entry.
+    /// Returns the aborted transactions that overlap `from..to`, sorted by first offset. The result is complete below
+    /// the last stable offset.
+    ///
+    /// # Errors
+    /// Fails if an index can be neither read nor rebuilt.
     pub fn aborted_transactions(
         &self,
         from: i64,
@@ -132,18 +136,27 @@ impl Log {
         Ok(aborted)
     }
 
-    /// Whether [`Log::append_end_transaction`] would take this, as far as the producer decides it.
+    /// Runs the producer checks of [`Log::append_end_transaction`] without appending.
+    ///
+    /// # Errors
+    /// Fails if the marker is fenced or stale.
     pub fn check_end_transaction(&self, end: &EndTransaction) -> Result<(), ProducerStateError> {
         self.writer.lock().check_marker(end)
     }
 
-    /// Whether a coordinator could append in the name of this producer, within its transaction.
+    /// Checks that a coordinator may append to this producer's transaction.
+    ///
+    /// # Errors
+    /// `InvalidProducerEpoch` if the producer is fenced.
     pub fn check_producer(&self, id: i64, epoch: i16) -> Result<(), ProducerStateError> {
         let batch = ProducerBatch::of_coordinator(id, epoch);
         self.writer.lock().producers.check(&batch, AppendOrigin::Coordinator).map(|_verdict| ())
     }
 
-    /// Appends the marker that ends a transaction of a producer in this partition.
+    /// Appends the marker that ends a producer's transaction in this partition.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
     pub fn append_end_transaction(
         self: &Arc<Self>,
         end: &EndTransaction,
@@ -163,14 +176,14 @@ impl Log {
         self.append_marker(&batch, end, leader_epoch, acks, now_ms)
     }
 
-    /// Makes the transaction index of the active segment ready for another entry.
+    /// Loads the active segment's transaction index, so that an entry can be added.
     pub(super) fn prepare_for_marker(&self, writer: &Writer) -> Result<(), SegmentError> {
         let segments = self.segments.load();
         self.know_aborted(&segments, segments.len().saturating_sub(1))?;
         writer.active.hold_aborted().map_err(|error| writer.active.io_error(error))
     }
 
-    /// Sees to it that the transaction index of a segment is known.
+    /// Loads or rebuilds the transaction index of the segment at index `number`.
     pub(super) fn know_aborted(
         &self,
         segments: &[Arc<Segment>],
@@ -194,7 +207,7 @@ impl Writer {
             .map_or(Ok(()), |fence| self.producers.check_marker_attempt(&marker, fence.attempt))
     }
 
-    /// Takes over a marker that lies in the active segment.
+    /// Applies a marker that has been appended to the active segment.
     pub(super) fn end_transaction(
         &mut self,
         header: &BatchHeader,
@@ -210,7 +223,7 @@ impl Writer {
     }
 }
 
-/// A marker as producer state takes it.
+/// Converts a marker to its form for the producer state.
 pub(super) fn producer_marker(header: &BatchHeader, marker: EndTransactionMarker) -> EndTxnMarker {
     EndTxnMarker {
         producer_id: header.producer_id,
@@ -220,8 +233,7 @@ pub(super) fn producer_marker(header: &BatchHeader, marker: EndTransactionMarker
     }
 }
 
-/// Makes the stale transaction indexes anew: those of segments that were walked and hold control
-/// batches. To be called before the segments are sealed.
+/// Rebuilds the transaction indexes of scanned segments that contain control batches. Call it before they are sealed.
 pub(super) fn rebuild_stale(
     fs: &dyn Fs,
     dir: &Path,
@@ -249,7 +261,7 @@ fn know_aborted(
     })
 }
 
-/// The transactions that are aborted in `segments`, with the producers as they are before.
+/// Returns the transactions aborted in `segments`, given the producer state before them.
 fn aborted_in(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],

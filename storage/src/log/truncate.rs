@@ -1,4 +1,4 @@
-//! Cutting the end of a log off: what a replica does whose end differs from the leader's.
+//! Truncation of a follower's log that has diverged from the leader's.
 //!
 //! A truncation below the high watermark removes committed records, which means that the leader has
 //! lost data. Such a truncation is logged and counted, and the removed bytes are kept ([`committed`]).
@@ -22,7 +22,7 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
 
-/// Why a log was not cut.
+/// An error truncating a log.
 #[derive(Debug, Error)]
 pub enum TruncateError {
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub enum TruncateError {
     NotDurable(#[from] NotDurable),
     #[error(transparent)]
     Segment(#[from] SegmentError),
-    /// Nothing was cut: a power cut would leave a log that ends before its recovery point.
+    /// Nothing was truncated, because a power failure could leave the log shorter than its recovery point.
     #[error("the recovery point of {0} cannot be lowered on a full disk")]
     NoSpace(String),
     /// The log directory is offline now.
@@ -40,10 +40,14 @@ pub enum TruncateError {
 }
 
 impl Log {
-    /// Cuts off everything at and after `offset`, and the whole batch that it lies in: the log then
-    /// ends where that batch began. (Kafka's ends at `offset`, until it is restarted.) Returns
-    /// whether there was anything. Only a follower of `leader_epoch` does so: nobody waits for what
-    /// goes.
+    /// Removes all records from `offset` on, including the whole batch that contains it. Returns whether any were
+    /// removed.
+    ///
+    /// The log then ends at that batch's base offset, whereas Kafka's ends at `offset` until a restart. Only a follower
+    /// truncates, so no waiter is affected.
+    ///
+    /// # Errors
+    /// Fails if this is not a follower in `leader_epoch`, or on an I/O error or a full disk.
     pub fn truncate_to(
         self: &Arc<Self>,
         offset: i64,
@@ -74,7 +78,7 @@ impl Log {
 
         let number = kept.len() - 1;
         self.know_aborted(&segments, number)?;
-        // Readers must not be sent beyond the new end before the bytes go.
+        // Lower the end that readers see before the bytes are removed.
         let position = self.position_of(last, offset)?;
         self.forget_checkpoint().map_err(|error| self.truncate_error(error))?;
         let end = last.activate_up_to(self.fs(), offset, position)?;
@@ -83,7 +87,7 @@ impl Log {
         last.set_size(position);
         self.log_start_offset.fetch_min(end, Ordering::AcqRel);
         writer.rolled.forget(cut);
-        // As the active segment again it is synced with every sync, and must not be sealed.
+        // The segment is active again, so every flush fsyncs it and it must not be sealed.
         writer.rolled.forget(std::slice::from_ref(last));
         writer.active = Arc::clone(last);
         self.segments.store(Arc::new(kept.to_vec()));
@@ -97,20 +101,22 @@ impl Log {
         Ok(true)
     }
 
-    /// Whether there is anything at or after `offset`. An epoch that this replica began as leader, and
-    /// wrote nothing in, goes anyway, as in Kafka: the present leader does not know of it.
+    /// Returns whether the log has records at or after `offset`. As in Kafka, an epoch without records is dropped in
+    /// any case, because the current leader does not know it.
     fn is_longer_than(&self, offset: i64, leader_epoch: i32) -> Result<bool, TruncateError> {
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let end = writer.next_offset;
         if offset >= end {
-            // The file never speaks of it: see `Writer::encode_epochs`.
+            // That epoch was never persisted; see `Writer::encode_epochs`.
             writer.epochs.truncate_from_end(end);
         }
         Ok(offset < end)
     }
 
-    /// Empties the log; the next record gets `offset`. For a follower whose leader's log begins behind
-    /// its end.
+    /// Deletes all records and restarts the log at `offset`. Used when the leader's log starts after this one ends.
+    ///
+    /// # Errors
+    /// The errors of [`Log::truncate_to`].
     pub fn truncate_fully_and_start_at(
         self: &Arc<Self>,
         offset: i64,
@@ -136,7 +142,7 @@ impl Log {
         writer.high_watermark = offset;
         self.set_end(&mut writer, offset);
         self.log_start_offset.store(offset, Ordering::Release);
-        // An empty log has nothing to lose.
+        // An empty log is trivially durable.
         self.durable_end.store(offset, Ordering::Release);
         self.recovery_point.store(offset, Ordering::Release);
         writer.epochs.clear();
@@ -145,23 +151,21 @@ impl Log {
         removed.map_err(|error| self.truncate_error(error))
     }
 
-    /// Lowers the recovery point for a cut that is to come. Returns what its checkpoint is to say at
-    /// most.
+    /// Lowers the recovery point for an upcoming truncation. Returns the maximum value for its checkpoint.
     pub(crate) fn announce_cut(&self, offset: i64) -> (TopicPartition, i64) {
         let limit = self.recovery_limit(offset);
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         (self.topic_partition.clone(), limit)
     }
 
-    /// A recovery from here on finds the end that a cut to `offset` leaves.
+    /// Returns the highest safe recovery point for a truncation to `offset`: the base offset of its segment.
     fn recovery_limit(&self, offset: i64) -> i64 {
         let segments = self.segments.load();
         let mut bases = segments.iter().rev().map(|segment| segment.base_offset());
         bases.find(|base| *base <= offset).unwrap_or(0)
     }
 
-    /// Sees to it that no start takes the log for longer. The caller holds `sync_lock`, so that nobody
-    /// raises it again.
+    /// Durably lowers the recovery point to `limit`. The caller holds `sync_lock`, so that no flush raises it again.
     fn lower_recovery_point(&self, limit: i64) -> Result<(), TruncateError> {
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         let lowered = [(self.topic_partition.clone(), limit)];
@@ -172,7 +176,7 @@ impl Log {
         Err(TruncateError::NoSpace(self.topic_partition.to_string()))
     }
 
-    /// Where the batch begins in `segment` that holds `offset`.
+    /// Returns the position in `segment` of the batch that contains `offset`.
     fn position_of(&self, segment: &Arc<Segment>, offset: i64) -> Result<u64, SegmentError> {
         let end = self.end.load();
         let segments = self.segments.load();
@@ -186,7 +190,7 @@ impl Log {
         writer.next_offset = offset;
         writer.high_watermark = writer.high_watermark.min(offset);
         writer.stop_high_watermark();
-        // Not worth reckoning: the next commit syncs the files.
+        // No need to compute this: the next commit fsyncs the files.
         writer.durable_bytes = 0;
         writer.cuts += 1;
         writer.unsynced_commits.cut(offset);
@@ -196,7 +200,7 @@ impl Log {
         self.publish_end(writer, None);
     }
 
-    /// Removes from the disk what was cut off, and brings producers and epochs back.
+    /// Removes the truncated data from disk, and rolls back the producer state and leader epochs.
     fn remove_cut(
         &self,
         writer: &mut WriterGuard<'_>,
@@ -206,7 +210,7 @@ impl Log {
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let offset = writer.next_offset;
-        // The last one first: a crash on the way must not leave a gap in the row.
+        // Delete the newest first, so that a crash cannot leave a gap between segments.
         for segment in cut.iter().rev() {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
@@ -222,10 +226,10 @@ impl Log {
         let snapshots = producers::remove_beyond(self.fs(), &self.path, offset)?;
         let segments = self.segments.load();
         let (fs, dir) = (self.fs(), &self.path);
-        // Producers are not expired here: that needs the time, and has its own call.
+        // Producer expiry needs the current time and runs separately.
         let loaded = producers::load(fs, dir, snapshots, &segments, offset, 0, i64::MAX);
         let mut producers = loaded.map_err(io::Error::other)?;
-        // A snapshot does not know of markers that readers do not see yet.
+        // A snapshot does not record unreplicated markers.
         producers.take_over_unreplicated(&writer.producers, offset);
         writer.producers = producers;
         if writer.epochs.truncate_from_end(offset) {
@@ -249,7 +253,7 @@ impl Log {
         for segment in later.iter().rev() {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
-        // The file's name holds the next offset from now on.
+        // From now on, the new file's name records the log end offset.
         self.make_active_file(writer)?;
         self.sync_own_names()?;
         for segment in earlier {
@@ -260,7 +264,8 @@ impl Log {
         self.sync_own_names()
     }
 
-    /// Names without the id of their topic could be taken for those of a later topic.
+    /// Fsyncs `partition.metadata` and the directory. Without the topic ID, the files could be mistaken for those of a
+    /// recreated topic.
     pub(super) fn sync_own_names(&self) -> io::Result<()> {
         partition_metadata::sync(self.fs(), &self.path)?;
         self.fs().sync_dir(&self.path)
@@ -271,7 +276,7 @@ impl Log {
     }
 
     fn truncate_error(&self, source: io::Error) -> TruncateError {
-        // Half of it may have been done: what the log holds is no longer known.
+        // The truncation may be half done, so the contents of the log are unknown.
         let what = format!("cannot truncate {}: {source}", self.topic_partition);
         self.context.dir.take_offline(&what);
         TruncateError::Io { log: self.topic_partition.to_string(), source }

@@ -1,18 +1,19 @@
-//! How far behind a reader is, as an operator means it: not counting what nobody can read.
+//! Consumer lag of a log, excluding offsets that a consumer cannot read.
 
 use protocol_codec::records::BatchHeader;
 
 use super::Log;
 
-/// So many offsets may be of markers alone. Where there are more, some are surely of records.
+/// Largest lag that is checked for consisting only of transaction markers. A larger lag is assumed to include records.
 const MARKERS_MAX: i64 = 100;
-/// Room for so many markers, of 78 bytes each.
+/// Read size that fits `MARKERS_MAX` markers of 78 bytes each.
 const MARKER_BYTES_MAX: usize = 8 << 10;
 
 impl Log {
-    /// The offsets from `committed` on up to the last stable one; 0 if only markers of transactions have
-    /// them. Those are never handed to a client, so many never commit an offset behind them. An open
-    /// transaction is not there yet for a group.
+    /// Returns the number of offsets from `committed` to the last stable offset, or 0 if they are all transaction
+    /// markers.
+    ///
+    /// Clients never deliver markers, so many do not commit past them. Open transactions do not count as lag.
     pub fn unread(&self, committed: i64) -> i64 {
         let end = self.last_stable_offset();
         let unread = end.saturating_sub(committed).max(0);

@@ -1,4 +1,4 @@
-//! The writer's side of a log: what its lock protects, and what is published from it.
+//! The write side of a log: the state behind the writer lock, and how it is published to readers.
 
 mod unsynced;
 
@@ -19,13 +19,13 @@ use crate::topic_partition::TopicPartition;
 
 pub(super) use unsynced::{Names, NamesToSync, Rolled, Unflushed, UnsyncedCommits};
 
-/// What the lock protects.
+/// The mutable state of a log, protected by the writer lock.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) next_offset: i64,
     pub(super) role: Role,
-    /// As the log was told last.
+    /// The commit position that replication last reported to the log.
     pub(super) committed: Committed,
     /// See [`Log::high_watermark`].
     pub(super) high_watermark: i64,
@@ -33,14 +33,14 @@ pub(super) struct Writer {
     pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
     pub(super) epochs: LeaderEpochCache,
-    /// Bytes of the active segment that are durable, in its file or in the journal. What comes
-    /// before the active segment is, or is in `rolled`.
+    /// Bytes of the active segment that are durable, in its file or in the journal. Earlier segments are either durable
+    /// or listed in `rolled`.
     pub(super) durable_bytes: u64,
-    /// How often the log's end was cut.
+    /// Number of truncations so far.
     pub(super) cuts: u64,
     pub(super) rolled: Rolled,
     pub(super) names: Names,
-    /// `epochs` differs from its file, in what it says of records.
+    /// The epochs that have records differ from the leader epoch checkpoint file.
     pub(super) epochs_unwritten: bool,
     pub(super) unsynced_commits: UnsyncedCommits,
     pub(super) unflushed: Unflushed,
@@ -76,21 +76,21 @@ impl Drop for CountedProducers {
     }
 }
 
-/// Whether the log is whole, and takes anything.
+/// Lifecycle state of a log's writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Open,
-    /// Its end is being cut: `producers` are still those of the longer log. Who holds the lock sees it
-    /// only after a cut that has failed, which takes the log directory offline.
+    /// A truncation is in progress, and `producers` still describes the untruncated log. Another lock holder sees this
+    /// state only after a failed truncation, which takes the log directory offline.
     Cutting,
     /// Closed or deleted.
     Closed,
 }
 
-/// Why a log refuses what needs its writer.
+/// The reason why a log rejects a write.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Unwritable {
-    /// A write or a sync failed in the log directory.
+    /// A write or an fsync failed in the log directory.
     #[error("log directory {dir} is offline: {reason}")]
     DirOffline { dir: String, reason: String },
     /// The disk does not respond. A later attempt may succeed.
@@ -99,7 +99,7 @@ pub enum Unwritable {
     /// The log itself failed.
     #[error("log {log} has failed: {reason}")]
     LogFailed { log: TopicPartition, reason: String },
-    /// It is no follower of this epoch: what its leader has said holds no longer.
+    /// The log is not a follower in this leader epoch, so the leader's response is stale.
     #[error("{log} is not a follower in leader epoch {epoch}")]
     NotFollower { log: TopicPartition, epoch: i32 },
     /// The log was closed or deleted.
@@ -107,7 +107,7 @@ pub enum Unwritable {
     Closed(TopicPartition),
 }
 
-/// The writer's lock. A panic while it is held fails the log: its state may be half changed.
+/// Guard of the writer lock. A panic while it is held fails the log, because the state may be inconsistent.
 pub(super) struct WriterGuard<'a> {
     log: &'a Log,
     writer: MutexGuard<'a, Writer>,
@@ -172,7 +172,7 @@ impl Log {
         self.check_open(self.lock_unless_hung().ok_or_else(hung)?)
     }
 
-    /// The lock, if the log may be written.
+    /// Acquires the lock, or fails if the log is not writable.
     pub(super) fn lock_to_write(&self) -> Result<WriterGuard<'_>, Unwritable> {
         self.check_writable()?;
         self.check_open(self.lock_writer())
@@ -198,7 +198,7 @@ impl Log {
         Ok(())
     }
 
-    /// Publishes the end after an append, with the batch that was appended last.
+    /// Publishes the log end after an append. `last_batch` is the offset and file position of the last batch.
     pub(super) fn publish_end(&self, writer: &mut Writer, last_batch: Option<(i64, u64)>) {
         let active = &writer.active;
         let mut end = End::of_segment(writer.next_offset, active.base_offset(), active.size());
@@ -242,35 +242,35 @@ impl Writer {
         self.producers.first_unstable_offset().unwrap_or(i64::MAX)
     }
 
-    /// Takes nothing more from now on. False if that was so before.
+    /// Rejects all further writes. Returns `false` if the writer was already closed.
     pub(super) fn close(&mut self) -> bool {
         match self.phase {
             Phase::Open => self.phase = Phase::Closed,
-            // Its producers stay what they are.
+            // Keep the phase, because the producer state is still stale.
             Phase::Cutting => {}
             Phase::Closed => return false,
         }
         true
     }
 
-    /// A record of `epoch` is appended at `offset`, the next one or behind it.
+    /// Records that a batch of `epoch` is appended at `offset`, which is at or after the log end offset.
     pub(super) fn note_epoch(&mut self, epoch: i32, offset: i64) {
         let is_first = self.has_epoch_without_records();
         self.epochs_unwritten |= self.epochs.assign(epoch, offset) || is_first;
     }
 
-    /// Whether the latest epoch begins at the end, because nothing was written in it yet or all of its
-    /// records were deleted. Its file does not speak of it before its next record.
+    /// Returns whether the latest epoch starts at the log end, because it has no records yet or all were deleted. The
+    /// checkpoint file omits such an epoch until its next record.
     fn has_epoch_without_records(&self) -> bool {
         self.epochs.latest().is_some_and(|latest| latest.start_offset >= self.next_offset)
     }
 
-    /// What the file of the epochs is to say: those that have records.
+    /// Encodes the leader epoch checkpoint file, which lists only epochs that have records.
     pub(super) fn encode_epochs(&self) -> Vec<u8> {
         self.epochs.encode_before(self.next_offset)
     }
 
-    /// What is appended from now on waits for the next sync.
+    /// Marks the start of an fsync. Later appends wait for the next one.
     pub(super) fn begin_sync(&mut self) {
         self.unsynced_commits.begin_sync();
         self.unflushed.begin_sync();

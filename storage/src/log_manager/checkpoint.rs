@@ -1,4 +1,4 @@
-//! Writing a directory's checkpoint files, each only when it would say something new.
+//! Writes the checkpoint files of each log directory. A file is rewritten only if its contents change.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -13,18 +13,16 @@ use crate::files::checkpoint::offsets::{
 };
 use crate::log::Log;
 
-/// Appended bytes in a directory after which its logs are brought to their recovery points, however
-/// little time has passed: a recovery walks about as many.
+/// Bytes appended to a log directory that trigger a checkpoint before the interval ends. This bounds recovery time.
 const DIR_BYTES_MAX: u64 = 256 << 20;
-/// Bytes of all other logs together that a checkpoint leaves to a recovery, so that many logs with
-/// a little each need not all be synced.
+/// Total bytes of small logs that a checkpoint leaves to recovery, to avoid an fsync for each of them.
 const DIR_BYTES_LEFT: u64 = 64 << 20;
-/// A log with more bytes than this is not left.
+/// A log with at least this many new bytes is always checkpointed.
 const LOG_BYTES_LEFT: u64 = 1 << 20;
 const CHECKPOINT_THREADS: usize = 4;
 
 impl LogManager {
-    /// Brings the recovery points of the logs up to their ends where that is due at `now_ms`.
+    /// Advances the recovery points in the log directories that are due at `now_ms`.
     pub(super) fn checkpoint_logs_if_due(&self, now_ms: i64) {
         let is_due = self.schedule.lock().checkpoints.is_due(now_ms);
         for (place, dir) in self.dirs.iter().enumerate() {
@@ -34,14 +32,13 @@ impl LogManager {
         }
     }
 
-    /// Whether somebody writes a checkpoint file.
+    /// Returns whether a checkpoint file is being written.
     #[cfg(test)]
     pub(crate) fn is_checkpointing(&self) -> bool {
         self.dirs.iter().any(ManagedDir::is_checkpointing)
     }
 
-    /// Makes the logs durable that a recovery would have to walk far in, notes where they are, and
-    /// writes the recovery points of all. It waits for the disks.
+    /// Checkpoints the logs that would take long to recover, then writes all recovery points. Blocks on disk I/O.
     pub fn checkpoint_logs(&self) {
         for (place, dir) in self.dirs.iter().enumerate() {
             self.checkpoint_logs_in(place, dir);
@@ -82,14 +79,14 @@ impl LogManager {
         }
     }
 
-    /// Writes the start of the logs where it lies inside of their first segment.
+    /// Writes the log start offsets that lie inside the first segment of their log.
     pub fn checkpoint_log_start_offsets(&self) {
         for (place, dir) in self.dirs.iter().enumerate() {
             self.write_log_starts(place, dir);
         }
     }
 
-    /// Writes what the next start believes of the logs in `dir`. Returns whether it is there.
+    /// Writes all checkpoint files of `dir`. Returns whether that succeeded.
     pub(super) fn write_checkpoints(&self, place: usize, dir: &ManagedDir) -> bool {
         self.write_recovery_points(place, dir)
             && self.write_log_starts(place, dir)
@@ -97,11 +94,10 @@ impl LogManager {
             && self.write_high_watermarks(place, dir)
     }
 
-    /// Writes the high watermarks of the logs in `dir`, where a start cannot tell them from the log's
-    /// end.
+    /// Writes the high watermarks in `dir` that startup cannot derive from the log end offset.
     fn write_high_watermarks(&self, place: usize, dir: &ManagedDir) -> bool {
         dir.write_checkpoint(REPLICATION_CHECKPOINT, |known| {
-            // The map is free again before a log is asked: it may be waiting for its disk.
+            // Release the map lock before calling a log, which may be blocked on its disk.
             let (mut offsets, logs) = {
                 let logs = self.logs.read();
                 let here = logs.by_partition.values().filter(|entry| entry.dir == place);
@@ -130,8 +126,8 @@ impl LogManager {
         })
     }
 
-    /// Writes up to where the logs in `dir` have been cleaned, if it is known, after their starts: see
-    /// `cleaning.rs`.
+    /// Writes the first dirty offsets in `dir`, if the cleaner checkpoint was loaded. The log start offsets are written
+    /// first; see `cleaning.rs`.
     pub(super) fn write_clean_points(&self, place: usize, dir: &ManagedDir) -> bool {
         if !dir.knows_checkpoint(CLEANER_CHECKPOINT) {
             return true;
@@ -160,13 +156,12 @@ impl ManagedDir {
         self.log_dir().write_checkpoint(self.fs(), name, offsets)
     }
 
-    /// Whether a checkpoint that the next start believes speaks of `partition`. A new log of that
-    /// name must not be taken for the old one.
+    /// Returns whether any checkpoint file has an entry for `partition`. A new log with that name must not inherit it.
     pub(super) fn checkpoints_mention(&self, partition: &TopicPartition) -> bool {
         Self::mention(&self.log_dir().checkpoints().lock(), partition)
     }
 
-    /// Like [`Self::checkpoints_mention`], but returns `true` instead of waiting for a checkpoint write.
+    /// Like [`Self::checkpoints_contain`], but returns `true` instead of waiting for a checkpoint write.
     pub(super) fn checkpoints_may_mention(&self, partition: &TopicPartition) -> bool {
         let written = self.log_dir().checkpoints().try_lock();
         written.is_none_or(|written| Self::mention(&written, partition))
@@ -183,18 +178,18 @@ impl ManagedDir {
         .any(|name| written.get(name).is_some_and(|known| known.contains_key(partition)))
     }
 
-    /// Whether somebody writes a checkpoint.
+    /// Returns whether a checkpoint file is being written.
     #[cfg(test)]
     pub(super) fn is_checkpointing(&self) -> bool {
         self.log_dir().checkpoints().try_lock().is_none()
     }
 
-    /// Whether a checkpoint file was read or written by this process.
+    /// Returns whether this process has read or written the checkpoint file.
     fn knows_checkpoint(&self, name: &str) -> bool {
         self.log_dir().checkpoints().lock().contains_key(name)
     }
 
-    /// Takes over what a checkpoint file said when it was read.
+    /// Caches the contents of a checkpoint file that was just read.
     pub(super) fn note_checkpoint(
         &self,
         name: &'static str,
@@ -206,8 +201,7 @@ impl ManagedDir {
 }
 
 impl Logs {
-    /// The recovery points of the logs in the directory at `place`. A log that holds nothing
-    /// durable needs no line: 0 is what a missing one means.
+    /// Returns the recovery points in the log directory at `index`. Zeros are omitted, because a missing entry means 0.
     fn recovery_points(&self, place: usize, known: &Offsets) -> Offsets {
         let mut offsets = self.of_failed(known);
         for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == place) {
@@ -219,8 +213,7 @@ impl Logs {
         offsets
     }
 
-    /// The starts of the logs in the directory at `place` that do not begin where their first
-    /// segment does.
+    /// Returns the log start offsets in the log directory at `index` that differ from the first segment's base offset.
     fn log_start_offsets(&self, place: usize, known: &Offsets) -> Offsets {
         let mut offsets = self.of_failed(known);
         for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == place) {
@@ -232,7 +225,7 @@ impl Logs {
         offsets
     }
 
-    /// Up to where the logs in the directory at `place` have been cleaned.
+    /// Returns the first dirty offsets in the log directory at `index`.
     pub(super) fn clean_points(&self, place: usize, known: &Offsets) -> Offsets {
         let mut offsets = self.of_failed(known);
         for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == place) {
@@ -243,8 +236,7 @@ impl Logs {
         offsets
     }
 
-    /// What a checkpoint says of the logs that could not be opened: it still holds, and will be
-    /// wanted when they have been repaired.
+    /// Returns the entries of logs that failed to open. They remain valid and are needed after a repair.
     fn of_failed(&self, known: &Offsets) -> Offsets {
         if self.failed.is_empty() {
             return Offsets::new();

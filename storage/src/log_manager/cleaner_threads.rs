@@ -1,4 +1,4 @@
-//! The threads that clean, each one log after the other.
+//! The log cleaner threads. Each compacts one log at a time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,15 +10,15 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::log_manager::LogManager;
 
-/// The time, as the caller knows it.
+/// The time source of the log cleaner.
 pub trait CleanerClock: Send + Sync + 'static {
-    /// In ms since 1970.
+    /// Returns milliseconds since the Unix epoch.
     fn wall_ms(&self) -> i64;
-    /// In ms since any moment; never goes back.
+    /// Returns monotonic milliseconds since an arbitrary instant.
     fn monotonic_ms(&self) -> i64;
 }
 
-/// Ends the threads, or wakes them.
+/// Signals the cleaner threads to stop, and interrupts their waits.
 #[derive(Default)]
 pub(crate) struct Stop {
     wanted: AtomicBool,
@@ -31,7 +31,7 @@ impl Stop {
         self.wanted.load(Ordering::Acquire)
     }
 
-    /// Waits, but not longer than until the end is wanted. Returns whether to go on.
+    /// Waits for `timeout` or until the signal is set. Returns `false` if the thread must stop.
     pub(crate) fn wait(&self, time: Duration) -> bool {
         let mut lock = self.lock.lock();
         if !self.is_wanted() && !time.is_zero() {
@@ -47,7 +47,7 @@ impl Stop {
     }
 }
 
-/// The running threads; dropping them ends and joins them.
+/// The running cleaner threads. Dropping this value stops and joins them.
 pub(crate) struct CleanerThreads {
     stop: Arc<Stop>,
     threads: Vec<JoinHandle<()>>,
@@ -70,7 +70,7 @@ impl CleanerThreads {
         Ok(started)
     }
 
-    /// Threads that have ended though nobody asked them to.
+    /// Returns the number of threads that have exited unexpectedly.
     pub(crate) fn dead(&self) -> usize {
         self.threads.iter().filter(|thread| thread.is_finished()).count()
     }
@@ -93,9 +93,9 @@ impl Drop for CleanerThreads {
     fn drop(&mut self) {
         self.stop.set();
         for thread in self.threads.drain(..) {
-            // A thread itself may hold the last reference to the manager.
+            // A cleaner thread may drop the last reference to the manager, and must not join itself.
             if thread.thread().id() != thread::current().id() {
-                // It catches the panics of what it runs.
+                // The thread catches the panics of its work.
                 let _ = thread.join();
             }
         }

@@ -1,8 +1,7 @@
-//! Compaction of this manager's logs: which one is next, what becomes of it, what is remembered.
+//! Compaction scheduling: selects the next log, handles the result and checkpoints progress.
 //!
-//! `cleaner-offset-checkpoint` in each log directory has, as in Kafka, the first offset of each
-//! log that was not cleaned yet. A log whose cleaning has failed is not tried again before the
-//! next start; one for which there was no room on the disk is tried again later.
+//! As in Kafka, `cleaner-offset-checkpoint` in each log directory stores the first dirty offset of each log. A log that
+//! fails to compact is skipped until the next startup. If the disk was full, the log is retried later.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -25,10 +24,10 @@ use crate::isolate::isolated;
 use crate::log::Log;
 use crate::log_manager::cleaner_threads::{CleanerClock, CleanerThreads, Stop};
 
-/// How long a log is let alone for which the disk had no room.
+/// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_WAIT_MS: i64 = 300_000;
 
-/// What the cleaners of a manager share.
+/// State shared by the cleaner threads.
 #[derive(Debug)]
 pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
@@ -42,15 +41,14 @@ pub(super) struct Cleaners {
 #[derive(Debug, Default)]
 struct State {
     in_progress: HashSet<TopicPartition>,
-    /// Logs that cannot be cleaned, with their log directory. A log of the same name that is made
-    /// later is another one.
+    /// Uncleanable logs and their log directories. The weak reference distinguishes a later log with the same name.
     uncleanable: HashMap<TopicPartition, (Weak<Log>, PathBuf)>,
     postponed_until_ms: HashMap<TopicPartition, i64>,
     dirtiest_ratio: f64,
     last_run_ms: Option<i64>,
 }
 
-/// A log that is to be cleaned.
+/// A log selected for compaction.
 struct Chosen {
     log: Arc<Log>,
     range: Cleanable,
@@ -72,7 +70,10 @@ impl Cleaners {
 }
 
 impl LogManager {
-    /// Starts the threads that compact logs. Until then none is compacted.
+    /// Starts the cleaner threads. No log is compacted before this call.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be spawned.
     pub fn start_cleaner(
         self: &Arc<Self>,
         config: CleanerConfig,
@@ -81,8 +82,11 @@ impl LogManager {
         self.reconfigure_cleaner(&|| config.clone(), clock)
     }
 
-    /// Gives the cleaners other settings: as in Kafka the threads end, and others begin. `config`
-    /// gives the latest: of several callers the last one finds them.
+    /// Restarts the cleaner threads with a new config, as Kafka does. `config` is called under a lock, so the last of
+    /// several concurrent callers applies the latest value.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be spawned.
     pub fn reconfigure_cleaner(
         self: &Arc<Self>,
         config: &dyn Fn() -> CleanerConfig,
@@ -113,7 +117,7 @@ impl LogManager {
 
     pub(super) fn stop_cleaner(&self) {
         let threads = mem::take(&mut *self.cleaners.threads.lock());
-        // Joins them, without the lock.
+        // Join the threads outside the lock.
         drop(threads);
         self.cleaners.last.lock().clear();
     }
@@ -122,10 +126,10 @@ impl LogManager {
         self.cleaners.config.lock().clone()
     }
 
-    /// Notes up to where a log is clean, on the disk too. A failed write is judged like any other.
+    /// Sets and checkpoints the first dirty offset of a log. A failed write is handled like any other write error.
     ///
-    /// No cleaner has looked at what lies before the log's start. It must not come back, and pass for
-    /// clean: so what was deleted stays deleted before this is said.
+    /// Segment deletions are made durable first. Otherwise uncompacted records before the log start offset could
+    /// reappear after a crash and count as clean.
     fn note_clean(&self, log: &Log, offset: i64) {
         if !log.keep_names() {
             return;
@@ -141,8 +145,8 @@ impl LogManager {
         self.dirs.iter().enumerate().find(|(_, dir)| dir.log_dir().path() == path)
     }
 
-    /// Cleans the dirtiest log that is due, if there is one. Returns whether one was cleaned: after
-    /// a failure, too, a thread waits.
+    /// Compacts the dirtiest eligible log. Returns `false` if there is none or compaction failed, so that the thread
+    /// backs off.
     pub(crate) fn clean_dirtiest(
         &self,
         thread: usize,
@@ -167,14 +171,15 @@ impl LogManager {
         true
     }
 
-    /// Does a part of the cleaning of `log`. A panic in it ends the cleaning of this log, not of others.
+    /// Runs one step of compacting `log`. A panic marks only this log as uncleanable.
     fn unless_panicked<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
         let panicked = |reason: &String| self.mark_uncleanable(log, &format!("a panic: {reason}"));
         isolated(work).inspect_err(panicked).ok()
     }
 
-    /// Cleans one log in the calling thread, whether it is due or not: for tests and measurements.
-    /// `None` if nothing of it may be cleaned, or it could not be.
+    /// Compacts one log on the calling thread, even if it is not due. For tests and benchmarks.
+    ///
+    /// Returns `None` if the log has no cleanable range or compaction failed.
     pub fn clean_now(
         &self,
         partition: &TopicPartition,
@@ -204,7 +209,7 @@ impl LogManager {
         chosen
     }
 
-    /// The log that is next, and those that are dirty from another offset on than was noted.
+    /// Returns the next log to compact, and the logs whose first dirty offset must be reset.
     fn choose_among(&self, now_ms: i64) -> (Option<Chosen>, Vec<(Arc<Log>, i64)>) {
         let mut state = self.cleaners.state.lock();
         state.last_run_ms = Some(now_ms);
@@ -269,7 +274,7 @@ impl LogManager {
         cleaning.run()
     }
 
-    /// Makes sure that the next start does not recover the log from before `offset`.
+    /// Ensures that recovery at the next startup does not begin before `offset`.
     fn checkpoint_recovery_point(&self, log: &Log, offset: i64) -> bool {
         let written =
             self.dir_of(log).is_some_and(|(place, dir)| self.write_recovery_points(place, dir));
@@ -303,7 +308,7 @@ impl LogManager {
         self.cleaners.state.lock().mark_uncleanable(log, reason);
     }
 
-    /// What `/metrics` shows of the cleaners.
+    /// Returns the cleaner metrics for `/metrics`.
     pub fn cleaner_status(&self, now_ms: i64) -> CleanerStatus {
         let mut status = CleanerStatus::default();
         let last: Vec<LastCleaning> = self.cleaners.last.lock().values().copied().collect();
@@ -352,8 +357,8 @@ impl State {
     }
 }
 
-/// Syncs what the cleaning has gone by. A transaction whose marker a power cut may take is not
-/// decided, and a batch that it may take is not the last one of its producer.
+/// Makes the whole log durable, because compaction relies on later batches. A transaction marker or a producer's latest
+/// batch must not be lost to a power failure afterwards.
 fn is_all_durable(log: &Arc<Log>) -> bool {
     log.durable_end() == log.log_end_offset() || log.flush().is_ok()
 }
@@ -361,7 +366,7 @@ fn is_all_durable(log: &Arc<Log>) -> bool {
 fn report_invalid_checkpoint(log: &Log, range: &Cleanable) {
     let Some(invalid) = range.invalid_checkpoint else { return };
     let policy = log.config().cleanup_policy;
-    // With both policies the start moves on its own.
+    // With `compact,delete`, retention routinely moves the log start offset past the checkpoint.
     let is_usual =
         invalid == InvalidCheckpoint::BeforeStart && (policy.delete || log.clean_point().is_none());
     if !is_usual {

@@ -1,4 +1,4 @@
-//! Finding or making the log of a partition.
+//! Looks up or creates the log of a partition.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,30 +12,29 @@ use crate::files::partition_metadata;
 use crate::log::Log;
 use crate::log::config::LogConfig;
 
-/// Where the log of a partition belongs, as the metadata has it.
+/// The log directory that the metadata assigns to a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
-    /// In any directory: the partition is new. The one with the fewest logs is taken.
+    /// The partition is new, so the log directory with the fewest logs is used.
     Any,
-    /// In the directory with this id. If it is offline, so is the partition: it is never begun
-    /// anew elsewhere.
+    /// The log directory with this ID. If it is offline, the partition is offline too and is not recreated elsewhere.
     In(Uuid),
 }
 
-/// Why a partition has no log. All of these are Kafka's KAFKA_STORAGE_ERROR to a client.
+/// The reason why a log is unavailable. Clients see every variant as `KAFKA_STORAGE_ERROR`.
 #[derive(Debug, Error)]
 pub enum CreateLogError {
     #[error("No log directory is online")]
     AllOffline,
     #[error("The log directory {directory_id} of {partition} is offline or not configured")]
     DirectoryOffline { partition: TopicPartition, directory_id: Uuid },
-    /// The folder is there and could not be opened.
+    /// The partition directory exists but failed to open.
     #[error("The log of {partition} in {} could not be opened: {reason}", path.display())]
     Failed { partition: TopicPartition, path: PathBuf, reason: String },
-    /// The folder holds the log of another topic of the same name: set it aside first.
+    /// The directory belongs to another topic with the same name, and must first be renamed as a stray.
     #[error("The directory of {partition} belongs to the topic id {found}, not {expected}")]
     InconsistentTopicId { partition: TopicPartition, found: Uuid, expected: Uuid },
-    /// The old log of this name could not be taken out of the checkpoints.
+    /// The entries of an earlier log with this name could not be removed from the checkpoint files.
     #[error("The checkpoints in {} cannot be written", dir.display())]
     NotCheckpointed { dir: PathBuf },
     #[error("The log manager is closed")]
@@ -43,7 +42,7 @@ pub enum CreateLogError {
 }
 
 impl FailedLog {
-    /// Whatever is wrong with the log of another topic, it is not this one's.
+    /// Returns the error for a request for this log. A topic ID mismatch takes precedence over the load failure.
     fn why_not(&self, partition: &TopicPartition, topic_id: Uuid) -> CreateLogError {
         let partition = partition.clone();
         match self.topic_id {
@@ -59,9 +58,12 @@ impl FailedLog {
 }
 
 impl LogManager {
-    /// The log of `partition` of the topic `topic_id`: the one that is there, or a new one. A new
-    /// log is in memory only; its files come with its first append, and are durable with its
-    /// first durable append.
+    /// Returns the log of `partition`, creating it if necessary.
+    ///
+    /// A new log exists only in memory. Its first append creates its files, and its first durable append fsyncs them.
+    ///
+    /// # Errors
+    /// Fails if the log or its directory is unavailable, or the log belongs to another topic ID.
     pub fn get_or_create(
         &self,
         partition: &TopicPartition,
@@ -75,8 +77,11 @@ impl LogManager {
         self.get_or_insert(partition, topic_id, config, placement)
     }
 
-    /// Like [`LogManager::get_or_create`], but does not wait for a hung directory. The checkpoints of such a
-    /// directory are updated before it accepts appends again.
+    /// Like [`LogManager::get_or_create`], but does not wait for a hung directory. The checkpoints of such a directory
+    /// are updated before it accepts appends again.
+    ///
+    /// # Errors
+    /// See [`LogManager::get_or_create`].
     pub fn get_or_create_unless_hung(
         self: &Arc<Self>,
         partition: &TopicPartition,
@@ -124,7 +129,7 @@ impl LogManager {
         Ok(log)
     }
 
-    /// The log that is there, if it is that of the topic `topic_id`.
+    /// Returns the existing log if it belongs to `topic_id`, and marks it as claimed.
     fn existing(
         &self,
         entry: &mut Entry,
@@ -134,15 +139,14 @@ impl LogManager {
     ) -> Result<Arc<Log>, CreateLogError> {
         let found = match entry.topic_id {
             Some(found) => found,
-            // Kafka before 2.8 left no file, or it was damaged: the metadata decides. (What an
-            // unclean stop of ours leaves without one was set aside.)
+            // `partition.metadata` is corrupt, or was not written by Kafka before 2.8, so trust the cluster metadata.
+            // (Directories that our own unclean shutdown left without it were renamed at startup.)
             None => {
                 entry.topic_id = Some(topic_id);
                 let dir = self.dirs.get(entry.dir).ok_or(CreateLogError::AllOffline)?;
                 match partition_metadata::adopt(dir.fs(), entry.log.path(), topic_id) {
                     Ok(()) => entry.log.identify(topic_id),
-                    // What it appends is synced in its own files: a start would pass over what the
-                    // journal holds of it.
+                    // The log then fsyncs its own files, because startup would skip its journal entries.
                     Err(error) => {
                         tracing::warn!(%partition, %error, "Cannot write partition.metadata");
                     }
@@ -159,8 +163,8 @@ impl LogManager {
         Ok(Arc::clone(&entry.log))
     }
 
-    /// Takes an earlier log of this name out of the checkpoints before its name is used again: the
-    /// next start would believe its recovery point and its start offset.
+    /// Removes an earlier log with this name from the checkpoint files. Otherwise the next startup would apply its
+    /// recovery point and log start offset to the new log.
     fn forget_old_log(
         &self,
         partition: &TopicPartition,
@@ -178,7 +182,7 @@ impl LogManager {
         logs.by_partition.contains_key(partition) || logs.failed.contains_key(partition)
     }
 
-    /// The place of the directory for a new log.
+    /// Returns the index of the log directory for a new log.
     fn choose_dir(
         &self,
         logs: &Logs,
@@ -194,7 +198,7 @@ impl LogManager {
                     partition: partition.clone(),
                     directory_id,
                 }),
-            // The old folder of this name is still there, and a partition must not be in two directories.
+            // The old directory with this name still exists, and a partition must not be in two log directories.
             Placement::Any if logs.deleting.contains_key(partition) => {
                 logs.deleting.get(partition).copied().ok_or(CreateLogError::AllOffline)
             }

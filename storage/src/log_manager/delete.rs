@@ -1,8 +1,8 @@
-//! Deleting partitions, and setting aside those that no topic knows of.
+//! Deletes partition logs and renames stray logs.
 //!
-//! A deleted partition's folder is renamed at once, so that its name is free, and removed after
-//! `file.delete.delay.ms`, for the readers that still send from its files; on a full disk at once.
-//! Removals that a stop has cut off go on at the next start.
+//! A deleted partition's directory is renamed immediately to free its name. It is removed after `file.delete.delay.ms`,
+//! because fetches may still be reading its files, or immediately if the disk is full. Removals that a shutdown
+//! interrupts resume at the next startup.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::log::Log;
 use crate::random_id::random_uuid;
 
-/// A renamed folder that is to be removed.
+/// A renamed partition directory that is scheduled for removal.
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
     pub(super) path: PathBuf,
     pub(super) delay: Delay,
 }
 
-/// A partition on a disk that the metadata does not know.
+/// A log on disk whose partition is not in the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stray {
     pub partition: TopicPartition,
@@ -34,7 +34,7 @@ pub struct Stray {
     pub path: PathBuf,
 }
 
-/// Why a partition's folder could not be renamed. The log is closed all the same.
+/// A partition directory could not be renamed. The log is closed regardless.
 #[derive(Debug, Error)]
 #[error("Cannot rename {}: {source}", path.display())]
 pub struct DeleteLogError {
@@ -43,15 +43,18 @@ pub struct DeleteLogError {
 }
 
 impl LogManager {
-    /// Deletes the log of `partition`, also one that could not be opened. Its files go
-    /// `file.delete.delay.ms` after `now_ms`. Returns whether there was one.
+    /// Deletes the log of `partition`, even if it failed to open, and returns whether it existed. The files are removed
+    /// `file.delete.delay.ms` after `now_ms`.
+    ///
+    /// # Errors
+    /// Fails if the partition directory cannot be renamed.
     pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, DeleteLogError> {
         let Some(found) = self.find(&self.logs.read(), partition) else { return Ok(false) };
         self.delete_found(partition, &found, now_ms).map(|()| true)
     }
 
-    /// Like [`LogManager::delete`], but does not wait for a hung directory. The partition's name is free when this
-    /// returns, and its folder is renamed before the directory accepts appends again.
+    /// Like [`LogManager::delete`], but does not wait for a hung log directory. The partition's name is free when this
+    /// returns, and its directory is renamed before the log directory accepts appends again.
     pub fn delete_unless_hung(self: &Arc<Self>, partition: &TopicPartition, now_ms: i64) {
         let Some(found) = self.find(&self.logs.read(), partition) else { return };
         let (index, manager, name) = (found.dir, Arc::clone(self), partition.clone());
@@ -72,7 +75,7 @@ impl LogManager {
         }
     }
 
-    /// Renames the folder without holding the lock of the map, which every log directory needs.
+    /// Renames the partition directory without holding the map lock, which all log directories share.
     fn delete_found(
         &self,
         partition: &TopicPartition,
@@ -107,8 +110,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// The logs that `is_known` does not accept. Nothing is done with them: their topics may have
-    /// been deleted while this node was down, or the metadata may be the wrong one.
+    /// Returns the logs for which `is_known` is false, without changing them. Their topics may have been deleted while
+    /// this node was down, or the metadata may be wrong.
     pub fn strays(&self, is_known: impl Fn(&TopicPartition, Option<Uuid>) -> bool) -> Vec<Stray> {
         let logs = self.logs.read();
         let opened = logs.by_partition.iter();
@@ -124,8 +127,11 @@ impl LogManager {
         strays.collect()
     }
 
-    /// Renames the folder of `partition` to Kafka's name for strays and closes its log: its bytes
-    /// stay, its name is free. Returns where they are now, `None` if there were none.
+    /// Closes the log of `partition` and gives its directory Kafka's `-stray` suffix, which frees the name and keeps
+    /// the data. Returns the new path, or `None` if there was no directory.
+    ///
+    /// # Errors
+    /// Fails if the partition directory cannot be renamed.
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<Option<PathBuf>, DeleteLogError> {
         self.stop_log(partition);
         let mut logs = self.logs.write();
@@ -142,15 +148,15 @@ impl LogManager {
         Ok(path)
     }
 
-    /// Lets a log write nothing more. Without the map's lock: it waits for a sync that is under
-    /// way, and calls those who wait for one, who may want the map.
+    /// Stops writes to a log. The map lock must not be held, because this waits for a running fsync and runs its
+    /// callbacks, which may need the map.
     fn stop_log(&self, partition: &TopicPartition) {
         if let Some(log) = self.get(partition) {
             log.mark_deleted();
         }
     }
 
-    /// Takes a partition out of the map.
+    /// Removes a partition from the map.
     fn take(&self, logs: &mut Logs, partition: &TopicPartition) -> Option<Found> {
         let found = self.find(logs, partition)?;
         logs.remove(partition);
@@ -169,7 +175,7 @@ impl LogManager {
         Some(Found { path, dir, log: None, has_topic_id: false })
     }
 
-    /// Removes the folders whose time has come.
+    /// Removes the deleted partition directories whose delay has expired.
     pub(super) fn remove_due(&self, now_ms: i64) {
         for (place, dir) in self.dirs.iter().enumerate() {
             let is_full = dir.log_dir().is_full();
@@ -179,13 +185,13 @@ impl LogManager {
                 dir.removals.lock().extend(due);
                 continue;
             }
-            // A power cut must not bring a partition back that is removed in part.
+            // Make the renames durable, so that a power failure cannot restore a partly removed partition.
             dir.sync_names();
             if is_full && dir.is_online() {
-                // The checkpoints need room, too.
+                // Free some space first, because writing the checkpoints needs it.
                 due.iter().for_each(|removal| dir.empty(&removal.path));
             }
-            // Else a start would miss a folder that the checkpoints still speak of.
+            // Write the checkpoints first, or startup would report a checkpointed partition as missing.
             if self.write_checkpoints(place, dir) {
                 due.iter().for_each(|removal| dir.remove(&removal.path));
             } else {
@@ -195,7 +201,7 @@ impl LogManager {
     }
 }
 
-/// A partition's folder.
+/// The location of a partition's log.
 struct Found {
     path: PathBuf,
     dir: Option<usize>,
@@ -205,8 +211,8 @@ struct Found {
 }
 
 impl ManagedDir {
-    /// Makes the names of this directory durable. Before the name of a folder is used again whose `partition.metadata` may not be there: were
-    /// it there again after a power cut, nothing would tell that it is another topic's.
+    /// Fsyncs the log directory. This must precede reusing the name of a partition directory that may lack
+    /// `partition.metadata`: if a power failure restored it, it would be mistaken for the new topic's.
     fn sync_names(&self) {
         let path = self.log_dir().path();
         let synced = self.context.open_files.with_descriptor(|| self.fs().sync_dir(path));
@@ -215,10 +221,10 @@ impl ManagedDir {
         }
     }
 
-    /// Gets a folder out of the way that an unclean stop has left without the id of its topic: what
-    /// is in it was never acknowledged as durable, and may be of a topic that was deleted since.
-    /// Kafka, too, takes it for a stray. Its records are kept; without any, it is removed. Should
-    /// the new name be lost, the next start does it again.
+    /// Renames a partition directory that an unclean shutdown left without a topic ID.
+    ///
+    /// Its records were never acknowledged as durable and may belong to a deleted topic. As in Kafka, it becomes a
+    /// stray, or is removed if it has no records. If the rename is lost, the next startup repeats it.
     pub(super) fn set_aside_unowned(
         &self,
         partition: &TopicPartition,
@@ -252,7 +258,7 @@ impl ManagedDir {
         Ok(false)
     }
 
-    /// Renames a partition's folder within this directory. `None` if it was never made.
+    /// Renames a partition directory within this log directory. Returns `None` if it was never created.
     fn rename(
         &self,
         path: &Path,
@@ -272,7 +278,7 @@ impl ManagedDir {
         })
     }
 
-    /// Removes the files of a folder that is to be removed. What cannot be removed goes with it.
+    /// Removes the files of a deleted partition directory. Any that remain are removed with the directory.
     fn empty(&self, path: &Path) {
         for entry in self.fs().list(path).unwrap_or_default() {
             let file = path.join(&entry.name);
@@ -288,7 +294,7 @@ impl ManagedDir {
                 tracing::debug!(path = %path.display(), "Removed the directory of a deleted log")
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // Space is lost and nothing else; the next start tries again.
+            // This only wastes space, and the next startup retries.
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "Cannot remove a deleted log");
             }

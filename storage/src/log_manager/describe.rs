@@ -1,4 +1,4 @@
-//! What DescribeLogDirs answers, and the watch over the disks' space.
+//! Describes log directories for DescribeLogDirs, and monitors their free space.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve;
 use crate::fs::DiskSpace;
 
-/// Below a twentieth of the disk, or this if it is less, the space is low.
+/// Space is low below this many bytes or 5% of the disk, whichever is smaller.
 const LOW_SPACE_BYTES: u64 = 4 << 30;
 
-/// A log directory and what it holds.
+/// A log directory and its logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
     pub path: PathBuf,
     pub directory_id: Option<Uuid>,
-    /// Why it is offline; its logs are not listed then.
+    /// The reason why the directory is offline. `logs` is then empty.
     pub offline_reason: Option<String>,
     /// Its disk does not respond.
     pub is_hung: bool,
     /// Size of its file system in bytes, -1 if unknown.
     pub total_bytes: i64,
-    /// What a user without privileges can still write, -1 if unknown.
+    /// Bytes available to an unprivileged user, or -1 if unknown.
     pub usable_bytes: i64,
     /// Sorted by partition.
     pub logs: Vec<LogDescription>,
 }
 
-/// One log of a directory.
+/// A log in a [`LogDirDescription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDescription {
     pub partition: TopicPartition,
     pub topic_id: Option<Uuid>,
-    /// Bytes of its segments.
+    /// Total size of the segments in bytes.
     pub size: u64,
     pub log_end_offset: i64,
 }
 
 impl LogManager {
-    /// All directories, in the order of the configuration.
+    /// Describes all log directories, in configuration order.
     pub fn describe_dirs(&self) -> Vec<LogDirDescription> {
         let mut described: Vec<_> = self.dirs.iter().map(ManagedDir::describe).collect();
         {
@@ -75,7 +75,7 @@ impl LogManager {
         }
     }
 
-    /// Warns of disks that run full, and lets directories that were full take appends again.
+    /// Warns about low disk space, and resumes appends to full directories that have space again.
     pub(super) fn watch_space(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             dir.watch_space();

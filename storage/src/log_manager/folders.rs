@@ -1,4 +1,4 @@
-//! What the names of the folders in a log directory mean.
+//! Classifies and builds the names of the subdirectories of a log directory.
 
 use protocol_codec::Uuid;
 
@@ -8,26 +8,25 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const DELETE_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
-/// Longest name of a file or folder on Linux, in bytes.
+/// Maximum length of a file name on Linux, in bytes.
 const NAME_BYTES_MAX: usize = 255;
 
-/// A folder in a log directory, by its name.
+/// The kind of a subdirectory of a log directory, according to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Folder {
     Partition(TopicPartition),
-    /// A deleted partition whose files are not removed yet.
+    /// A deleted partition whose files have not been removed yet.
     Deleted,
-    /// A partition set aside because no topic knows of it, or Kafka's copy of a partition on its
-    /// way to another directory: left alone.
+    /// A stray partition, or a future replica that Kafka was moving between log directories. Neither is touched.
     LeftAlone,
-    /// The metadata, hidden folders, the root of a disk.
+    /// Cluster metadata, a hidden directory or `lost+found`.
     NotOurs,
-    /// Nothing that a log directory should hold.
+    /// A name that does not belong in a log directory.
     Unknown,
 }
 
 pub(crate) fn classify(name: &str) -> Folder {
-    // Kafka's metadata, ours, and what an import that was cut off left of ours.
+    // Matches Kafka's metadata, ours, and the leftovers of an interrupted import.
     let is_metadata = |partition: TopicPartition| &*partition.topic == METADATA_TOPIC;
     if TopicPartition::from_dir_name(name).is_some_and(is_metadata)
         || name == "lost+found"
@@ -35,7 +34,7 @@ pub(crate) fn classify(name: &str) -> Folder {
     {
         return Folder::NotOurs;
     }
-    // A topic's name may contain dots, so the suffixes come first: no partition's folder ends so.
+    // Check the suffixes first, because topic names may contain dots. A partition directory ends with a number.
     if let Some((_, suffix)) = name.rsplit_once('.') {
         if suffix.ends_with(DELETE_SUFFIX) {
             return Folder::Deleted;
@@ -47,21 +46,21 @@ pub(crate) fn classify(name: &str) -> Folder {
     TopicPartition::from_dir_name(name).map_or(Folder::Unknown, Folder::Partition)
 }
 
-/// The name that the folder of a deleted partition gets: `<topic>-<partition>.<id>-delete`.
+/// Returns the directory name of a deleted partition: `<topic>-<partition>.<id>-delete`.
 pub(super) fn deleted_name(partition: &TopicPartition, id: Uuid) -> String {
     renamed(partition, id, DELETE_SUFFIX)
 }
 
-/// The name that the folder of a partition without a topic gets.
+/// Returns the directory name of a stray partition: `<topic>-<partition>.<id>-stray`.
 pub(super) fn stray_name(partition: &TopicPartition, id: Uuid) -> String {
     renamed(partition, id, STRAY_SUFFIX)
 }
 
-/// As Kafka does it: the id in hex, and the topic cut so that the name is not too long.
+/// Follows Kafka's format: the ID is in hex, and the topic is shortened to fit the name limit.
 fn renamed(partition: &TopicPartition, id: Uuid, suffix: &str) -> String {
     let id = u128::from_be_bytes(*id.as_bytes());
     let end = format!("-{}.{id:032x}{suffix}", partition.partition);
-    // Topic names are ASCII, so any place is a good one to cut.
+    // Topic names are ASCII, so every index is a character boundary.
     let topic = partition.topic.get(..NAME_BYTES_MAX - end.len()).unwrap_or(&partition.topic);
     format!("{topic}{end}")
 }
@@ -91,7 +90,7 @@ mod tests {
         for name in ["orders", "orders-x", "orders-0.delete"] {
             assert_eq!(classify(name), Folder::Unknown, "{name}");
         }
-        // A topic may be called like this, its folder ends with the partition's number.
+        // This is a legal topic name, and its directory still ends with the partition number.
         let odd = TopicPartition::new("x.y-delete", 0);
         assert_eq!(classify(&odd.dir_name()), Folder::Partition(odd));
     }

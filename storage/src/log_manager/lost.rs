@@ -1,12 +1,11 @@
-//! Partitions whose folder is gone although a checkpoint says that it held durable records: a disk
-//! was repaired, a backup was not whole, somebody removed it. Kafka begins them anew at offset 0;
-//! here they stay offline until the folder is back, or `barnabas storage repair` is told to forget it.
+//! Detects partitions whose directory is missing although a checkpoint shows that it held durable records, for example
+//! after a disk repair, an incomplete restore or a manual deletion. Kafka recreates such partitions at offset 0. Here
+//! they stay offline until the directory is restored or `barnabas storage repair` drops their checkpoint entries.
 //!
-//! A line of a checkpoint may also be older than the deletion of its topic. So the checkpoints forget
-//! a deleted partition, durably, before its renamed folder is removed
-//! ([`super::ManagedDir::remove`]) and before its name is used again: a line without a folder is
-//! explained by a renamed one, or by nothing. And only a partition that the metadata knew before this
-//! start is claimed to be lost ([`LogManager::check_not_lost`]); what no topic knows of is forgotten.
+//! A checkpoint entry can also predate the deletion of its topic. A deleted partition is therefore durably removed from
+//! the checkpoints before its renamed directory is removed ([`super::ManagedDir::remove`]) and before its name is
+//! reused. An entry with neither a directory nor a renamed one thus means data loss. Only partitions that were in the
+//! metadata before this startup are reported as lost ([`LogManager::check_not_lost`]). Other entries are dropped.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
@@ -17,7 +16,7 @@ use super::{FailedLog, LogManager, Logs, Placement};
 use crate::TopicPartition;
 use crate::fs::DirEntry;
 
-/// What a checkpoint says of a folder that is not there.
+/// The checkpoint entry of a missing partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The checkpoint's file name.
@@ -25,8 +24,8 @@ pub(crate) struct Claim {
     pub(crate) end: i64,
 }
 
-/// The partitions without a folder among `entries`, those of a log directory, of which one of its
-/// checkpoints says that they had records. Those that were deleted or set aside are left out.
+/// Returns the partitions that had records according to `checkpoints`, but have no directory among the `entries` of the
+/// log directory. Deleted and stray partitions are excluded.
 pub(crate) fn missing_folders(
     entries: &[DirEntry],
     checkpoints: &[(&'static str, &HashMap<TopicPartition, i64>)],
@@ -51,7 +50,7 @@ pub(crate) fn missing_folders(
     missing
 }
 
-/// A folder that is missing, and in which log directory.
+/// A missing partition directory, with the index of its log directory.
 #[derive(Clone, Debug)]
 pub(super) struct Lost {
     pub(super) dir: usize,
@@ -60,7 +59,7 @@ pub(super) struct Lost {
 }
 
 impl Logs {
-    /// Takes over what was found in one directory, once the logs of all have been opened.
+    /// Records a missing partition unless another log directory has it. Call this after all logs are loaded.
     pub(super) fn note_lost(&mut self, partition: TopicPartition, lost: Lost) {
         if !self.by_partition.contains_key(&partition) && !self.failed.contains_key(&partition) {
             self.lost.entry(partition).or_default().push(lost);
@@ -69,8 +68,11 @@ impl Logs {
 }
 
 impl LogManager {
-    /// For a partition that the metadata knew before this start: an error if its folder is lost. It
-    /// counts as one that could not be opened from then on.
+    /// Checks that the directory of a partition is not missing. Call this only for partitions that were in the metadata
+    /// before this startup.
+    ///
+    /// # Errors
+    /// `Failed` if the directory is missing. The log counts as failed from then on.
     pub fn check_not_lost(
         &self,
         partition: &TopicPartition,

@@ -1,8 +1,8 @@
-//! Opening and recovering everything that lies in the log directories.
+//! Loads and recovers all logs at startup.
 //!
-//! After a clean stop nothing is scanned. Otherwise each log is scanned from its recovery point
-//! on, several at a time in each directory. A log that cannot be opened is kept as failed; only an
-//! I/O error takes its directory offline. The other directories go on.
+//! After a clean shutdown no log is scanned. Otherwise each log is scanned from its recovery point, by several threads
+//! per log directory. A log that cannot be opened is kept as failed. Only an I/O error takes its log directory offline,
+//! and the other directories are unaffected.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::log::flush_timer::FlushTimer;
 use crate::log::sync_queue::{SyncQueue, SyncThreads};
 use crate::segment::open_files::OpenFiles;
 
-/// Why no log can be served at all.
+/// The reason why the log manager cannot start.
 #[derive(Debug, Error)]
 pub enum OpenError {
     #[error("All log directories are offline: {reasons}")]
@@ -34,7 +34,10 @@ pub enum OpenError {
 }
 
 impl LogManager {
-    /// Opens all logs in `data_dirs`. `now_ms` expires producers; `progress` is told of each log.
+    /// Opens all logs in `data_dirs`. `now_ms` is used to expire producers, and `progress` is called after each log.
+    ///
+    /// # Errors
+    /// Fails if all log directories are offline or a thread cannot be spawned.
     pub fn open(
         config: LogManagerConfig,
         data_dirs: DataDirs,
@@ -80,7 +83,7 @@ impl LogManager {
             report.may_miss_logs = true;
             report.offline.push((dir.log_dir().path().to_owned(), reason));
         }
-        // Without any there is nothing to keep: this node is no broker.
+        // A node without log directories is only a controller.
         if !dirs.is_empty() && !dirs.iter().any(ManagedDir::is_online) {
             let reasons: Vec<String> = report.offline.into_iter().map(|(_, why)| why).collect();
             return Err(OpenError::AllOffline { reasons: reasons.join("; ") });
@@ -106,8 +109,8 @@ impl LogManager {
 }
 
 impl ManagedDir {
-    /// Replays the directory's journal: before any of its logs is opened, and before the marker of
-    /// a clean stop is taken away.
+    /// Replays the directory's journal. This must happen before any log is opened and before the clean shutdown marker
+    /// is removed.
     fn new(
         config: &LogManagerConfig,
         dir: DataDir,
@@ -154,13 +157,13 @@ impl ManagedDir {
     }
 }
 
-/// Whether nothing in the directory has to be recovered.
+/// Returns whether the directory needs no recovery.
 fn is_clean(dir: &DataDir) -> bool {
     dir.clean_shutdown.is_some() || dir.is_new
 }
 
-/// The map of what was opened. A partition that lies in two directories is not served from
-/// either: which one is right cannot be told here.
+/// Builds the table of logs. A partition that is in two log directories is marked as failed, because the correct copy
+/// cannot be determined here.
 fn collect(opened: Vec<(TopicPartition, Result<Entry, FailedLog>)>, dirs: &[ManagedDir]) -> Logs {
     let mut logs = Logs { counts: vec![0; dirs.len()], ..Logs::default() };
     for (partition, result) in opened {
@@ -195,7 +198,7 @@ fn collect(opened: Vec<(TopicPartition, Result<Entry, FailedLog>)>, dirs: &[Mana
     logs
 }
 
-/// The epoch of the last clean stop: only if all log directories agree (KIP-966).
+/// Returns the broker epoch of the last clean shutdown, if all log directories agree on it (KIP-966).
 fn clean_broker_epoch(data_dirs: &DataDirs) -> Option<i64> {
     let mut epochs = data_dirs
         .log_dirs

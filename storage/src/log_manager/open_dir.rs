@@ -1,5 +1,4 @@
-//! Opening the logs of one directory: what is there, what its checkpoints say, and one log after
-//! another, by several threads.
+//! Loads one log directory: lists its partitions, reads its checkpoints and opens its logs on several threads.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
@@ -31,13 +30,13 @@ use crate::log::config::LogConfig;
 use crate::log::recover::{OpenLog, OpenLogError};
 use crate::segment::SegmentError;
 
-/// The work of one directory.
+/// The state of loading one log directory.
 pub(super) struct DirWork<'a> {
     place: usize,
     dir: &'a ManagedDir,
     pub(super) lost: BTreeMap<TopicPartition, Claim>,
     is_clean: bool,
-    /// What has been recovered is synced when all logs are open.
+    /// Recovered logs are synced together once all are open.
     sync_later: bool,
     recovery_points: HashMap<TopicPartition, i64>,
     log_starts: HashMap<TopicPartition, i64>,
@@ -46,15 +45,15 @@ pub(super) struct DirWork<'a> {
     folders: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
     pub(super) total: usize,
     done: AtomicUsize,
-    /// Set by the first I/O error: the rest is not tried.
+    /// Set on the first I/O error, so that the remaining logs are skipped.
     stopped: AtomicBool,
 }
 
 pub(super) type Opened = Mutex<Vec<(TopicPartition, Result<Entry, FailedLog>)>>;
 
 impl ManagedDir {
-    /// Lists this directory and reads its checkpoints, and takes the marker of the clean stop
-    /// away. `None` if the directory has failed.
+    /// Lists this log directory, reads its checkpoints and removes the clean shutdown marker. Returns `None` if the
+    /// directory has failed.
     pub(super) fn find_work(
         &self,
         place: usize,
@@ -117,7 +116,7 @@ impl ManagedDir {
         })
     }
 
-    /// A damaged checkpoint is as good as none: more is scanned, or more is visible.
+    /// Treats a corrupt checkpoint as empty. That only makes recovery scan more, or exposes deleted records again.
     fn read_checkpoint(&self, name: &'static str) -> Option<HashMap<TopicPartition, i64>> {
         let path = self.log_dir().path();
         let offsets = match offsets::read(self.fs(), path, name) {
@@ -136,7 +135,7 @@ impl ManagedDir {
     }
 }
 
-/// Opens the logs of all directories with threads of their own each.
+/// Opens the logs of all log directories, each with its own threads.
 pub(super) fn open_logs(
     work: &[DirWork<'_>],
     config: &LogManagerConfig,
@@ -178,7 +177,7 @@ impl DirWork<'_> {
         opened: &Opened,
     ) {
         while !self.stopped.load(Ordering::Relaxed) {
-            // Taken out in a statement of its own: the lock is free while the log is opened.
+            // A separate statement, so that the lock is released before the log is opened.
             let Some((partition, path)) = self.folders.lock().pop_front() else {
                 return;
             };
@@ -217,7 +216,7 @@ impl DirWork<'_> {
         let recovery_point = self.recovery_points.get(partition).copied().unwrap_or(0);
         let topic_id = match owner {
             Owner::Topic(topic_id) => Some(topic_id),
-            // With a recovery point the file was synced once, and is lost for another reason.
+            // A recovery point proves that the file was once fsynced, so it is missing for another reason.
             Owner::Nobody if !self.is_clean && recovery_point == 0 => {
                 let set_aside = self.dir.set_aside_unowned(partition, path, now_ms);
                 return set_aside.map(|()| None).map_err(|error| failed(None, error.to_string()));
@@ -246,7 +245,7 @@ impl DirWork<'_> {
                     Some(clean_point) if clean_point <= log.log_end_offset() => {
                         log.set_clean_point(clean_point);
                     }
-                    // What will be appended there was never cleaned.
+                    // Records appended below the checkpointed offset would be mistaken for compacted ones.
                     Some(clean_point) => tracing::warn!(
                         %partition, clean_point, log_end_offset = log.log_end_offset(),
                         "The log ends before its first dirty offset, so compaction restarts from \
@@ -268,20 +267,20 @@ impl DirWork<'_> {
         }
     }
 
-    /// How far the journal knew the partition to be durable.
+    /// Returns the partition's durable end offset according to the journal.
     fn durable_end(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> i64 {
         let key =
             topic_id.map(|topic_id| PartitionKey { topic_id, partition: partition.partition });
         key.and_then(|key| self.dir.durable_ends.get(&key)).copied().unwrap_or(0)
     }
 
-    /// The directory is not to be trusted any more: what is left of it is not opened.
+    /// Takes the log directory offline and skips its remaining logs.
     fn fail(&self, reason: &str) {
         self.stopped.store(true, Ordering::Relaxed);
         self.dir.log_dir().take_offline(reason);
     }
 
-    /// Whose the folder is, by its `partition.metadata`.
+    /// Reads the topic ID from `partition.metadata`.
     fn read_owner(&self, path: &Path) -> Result<Owner, String> {
         match partition_metadata::read(self.dir.fs(), path) {
             Ok(Some(topic_id)) => Ok(Owner::Topic(topic_id)),
@@ -299,17 +298,17 @@ impl DirWork<'_> {
     }
 }
 
-/// Whose a partition's folder is.
+/// The result of reading `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owner {
     Topic(Uuid),
-    /// Nothing was written down, or a power cut has taken it.
+    /// The file was never written, or was lost in a power failure.
     Nobody,
-    /// What was written down is damaged: the metadata knows the topic.
+    /// The file is corrupt, so the topic ID comes from the cluster metadata.
     Illegible,
 }
 
-/// Whether the disk failed, and not merely what lies on it.
+/// Returns whether the error is a disk failure, as opposed to corrupt data.
 fn is_io(error: &OpenLogError) -> bool {
     matches!(error, OpenLogError::Io { .. } | OpenLogError::Segment(SegmentError::Io { .. }))
 }

@@ -1,4 +1,4 @@
-//! Several threads for one list of work.
+//! Processes a list of items on several threads.
 
 use std::collections::VecDeque;
 use std::thread;
@@ -7,9 +7,8 @@ use parking_lot::Mutex;
 
 use crate::isolate::attempt;
 
-/// Does `work` for each of `items` with at most `threads` threads, and no more than there are
-/// items. The results are in no particular order; of an item whose work panicked there is none: who
-/// has to know counts them.
+/// Runs `work` on each item with at most `threads` threads. The results are unordered. An item whose work panics has no
+/// result, which callers can detect by counting.
 pub(super) fn for_each<T: Send, R: Send>(
     items: Vec<T>,
     threads: usize,
@@ -20,7 +19,7 @@ pub(super) fn for_each<T: Send, R: Send>(
     let run = || {
         let mut results = Vec::new();
         loop {
-            // Taken out in a statement of its own: the lock is free during the work.
+            // A separate statement, so that the lock is released during the work.
             let Some(item) = queue.lock().pop_front() else { return results };
             results.extend(attempt("a parallel log operation", || work(item)));
         }

@@ -1,4 +1,4 @@
-//! The clean stop: everything durable, then the marker that says so.
+//! Clean shutdown: makes all logs durable, then writes the clean shutdown marker.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,29 +10,30 @@ use crate::files::clean_shutdown;
 use crate::log::Log;
 use crate::log::close::CloseError;
 
-/// Threads for each directory that sync and close logs, at least, if there are as many logs. They
-/// wait for the disk most of the time, and a file system commits what several sync in one go.
+/// Minimum number of threads per log directory that fsync and close logs. They mostly wait for the disk, and the file
+/// system batches concurrent fsyncs.
 const SYNC_THREADS_MIN: usize = 32;
-/// The same where the directory is synced as a whole: until then they only use a core.
+/// The minimum when the whole file system is synced at the end. The threads are then CPU-bound.
 const WRITE_THREADS_MIN: usize = 4;
 
 impl LogManager {
-    /// Stops the regular work, syncs and closes every log, writes the checkpoints and marks each
-    /// directory of which all of this succeeded as cleanly stopped by the broker with this epoch.
-    /// Returns whether that was all of them. Appends fail from now on.
+    /// Stops background work, fsyncs and closes all logs and writes the checkpoints. Later appends fail.
+    ///
+    /// Each log directory where this succeeds gets a clean shutdown marker with `broker_epoch`. Returns whether all
+    /// did.
     pub fn close(&self, broker_epoch: i64) -> bool {
         self.stop_cleaner();
         self.stop_ticking();
         let flushing = self.flush_thread.lock().take();
         drop(flushing);
         {
-            // Under this lock no log is made any more.
+            // Setting the flag under this lock prevents new logs from being created.
             let _logs = self.logs.write();
             if self.closed.swap(true, Ordering::AcqRel) {
                 return false;
             }
         }
-        // Other settings may have started it again.
+        // A concurrent config change may have restarted the cleaner.
         self.stop_cleaner();
         let workers = self.config.recovery_threads_per_data_dir;
         let closed: Vec<bool> = thread::scope(|scope| {
@@ -42,8 +43,8 @@ impl LogManager {
                 .collect();
             threads.into_iter().map(|thread| thread.join().unwrap_or(false)).collect()
         });
-        // Ends the threads that sync; nothing is left to be synced. Without the map's lock: what
-        // they call may want it.
+        // Stop the fsync threads, which have no work left. The map lock is not held, because their callbacks may need
+        // it.
         for dir in &self.dirs {
             let threads = dir.sync_threads.lock().take();
             drop(threads);
@@ -62,8 +63,8 @@ impl LogManager {
         all_clean
     }
 
-    /// Writes the checkpoints, and then the marker. Returns whether all of it is there. A log
-    /// that could not be opened has to be looked at again: no marker then.
+    /// Writes the checkpoints and then the clean shutdown marker, and returns whether that succeeded. A directory with
+    /// a failed log gets no marker, so that the log is recovered again.
     fn mark_clean(&self, place: usize, dir: &ManagedDir, broker_epoch: i64) -> bool {
         let path = dir.log_dir().path();
         let any_failed = {
@@ -82,7 +83,7 @@ impl LogManager {
     }
 }
 
-/// Closes all logs of a directory. Returns whether all of them were.
+/// Closes all logs of a log directory and returns whether that succeeded.
 fn close_logs(dir: &ManagedDir, logs: Vec<Arc<Log>>, threads: usize) -> bool {
     let count = logs.len();
     if !dir.syncs_together(count) {
@@ -106,7 +107,7 @@ fn close_logs(dir: &ManagedDir, logs: Vec<Arc<Log>>, threads: usize) -> bool {
     all_begun && synced
 }
 
-/// The result of closing a log, or a part of it. A failure is said.
+/// Logs the error if a step of closing a log failed.
 fn said<T>(log: &Log, closed: Result<T, CloseError>) -> Option<T> {
     closed
         .inspect_err(|error| {

@@ -1,4 +1,4 @@
-//! Tests of the log manager on the file system in memory, with power cuts and faults.
+//! Log manager tests on the in-memory file system, with power failures and injected faults.
 
 mod checkpoints;
 mod cleaners;
@@ -27,7 +27,7 @@ use crate::log::append::RequiredAcks;
 
 const EPOCH: i64 = 17;
 
-/// A machine: its disk, and the directories that a node is configured with.
+/// A simulated disk and the log directories configured on it.
 struct Machine {
     mem: MemFs,
     faulty: FaultyFs,
@@ -41,7 +41,7 @@ impl Machine {
         let faulty = FaultyFs::new(Arc::new(mem.clone()));
         let machine =
             Self { mem, faulty, dirs: dirs.to_vec(), config: LogManagerConfig::default() };
-        // A node that has run before has metadata.
+        // An existing node has a metadata directory.
         drop(machine.data_dirs());
         machine.mem.create_dir_all(&Path::new(dirs[0]).join("__cluster_metadata-1")).unwrap();
         for dir in ["/"].iter().chain(dirs) {
@@ -70,7 +70,7 @@ impl Machine {
         self.try_start().unwrap()
     }
 
-    /// Cuts the power.
+    /// Simulates a power failure.
     fn crash(&self, manager: Arc<LogManager>) {
         self.mem.crash();
         drop(manager);
@@ -108,7 +108,7 @@ fn append(log: &Arc<Log>, records: usize) {
     log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::Leader, 0).unwrap();
 }
 
-/// Appends and waits until it is durable.
+/// Appends records and waits until they are durable.
 fn append_durably(log: &Arc<Log>, records: usize) {
     let appended =
         log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
@@ -116,6 +116,6 @@ fn append_durably(log: &Arc<Log>, records: usize) {
     let end = appended.last_offset + 1;
     log.when_committed(end, 0, Box::new(move |result| done.send(result.is_ok()).unwrap()));
     assert!(durable.recv().unwrap());
-    // The recovery point moves after the answer: wait for that too.
+    // The recovery point advances after the acknowledgement, so wait for that too.
     log.flush().unwrap();
 }

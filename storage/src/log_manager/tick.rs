@@ -1,4 +1,4 @@
-//! Regular work, and the thread that does it.
+//! The log manager's periodic work and its background threads.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,23 +15,23 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::isolate::attempt;
 use crate::log::Log;
 
-/// Between two ticks of the manager's own thread. `flush.ms` is kept to this precision.
+/// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const SPACE_INTERVAL_MS: i64 = 10_000;
-/// How long after the start old segments are looked for at the latest, as in Kafka: a node that is
-/// restarted more often than it looks would otherwise keep them for ever.
+/// Maximum delay of the first retention check after startup, as in Kafka. Otherwise a node that restarts more often
+/// than the check interval would never delete segments.
 const FIRST_RETENTION_MS: i64 = 30_000;
 
-/// What a tick has found that the broker must act on.
+/// Events from a tick that the broker must handle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TickReport {
     /// Directories that have gone offline since the last tick, with the reason.
     pub newly_offline: Vec<(PathBuf, String)>,
-    /// No directory is left: the process has nothing to live for.
+    /// All log directories are offline, so the process must exit.
     pub all_offline: bool,
 }
 
-/// When each kind of work is due.
+/// The schedule of each periodic task.
 #[derive(Debug)]
 pub(super) struct TickSchedule {
     recovery_points: Every,
@@ -43,7 +43,7 @@ pub(super) struct TickSchedule {
     space: Every,
 }
 
-/// Something that is done every `interval_ms`, for the first time `first_after_ms` after the start.
+/// A timer that is due `first_after_ms` after startup, and then every `interval_ms`.
 #[derive(Debug)]
 pub(super) struct Every {
     interval_ms: i64,
@@ -56,7 +56,7 @@ impl Every {
         Self { interval_ms, first_after_ms: interval_ms, last_ms: None }
     }
 
-    /// The first time comes earlier if an interval is longer than `most_ms`.
+    /// Limits the initial delay to `max_ms`.
     fn first_within(self, most_ms: i64) -> Self {
         Self { first_after_ms: self.interval_ms.min(most_ms), ..self }
     }
@@ -64,7 +64,7 @@ impl Every {
     pub(super) fn is_due(&mut self, now_ms: i64) -> bool {
         let ahead_ms = self.interval_ms.saturating_sub(self.first_after_ms);
         let last_ms = *self.last_ms.get_or_insert(now_ms.saturating_sub(ahead_ms));
-        // A clock that was set back must not put the work off until it has caught up.
+        // If the clock went backwards, run now instead of waiting for it to catch up.
         let due = now_ms < last_ms || now_ms.saturating_sub(last_ms) >= self.interval_ms;
         if due {
             self.last_ms = Some(now_ms);
@@ -89,8 +89,8 @@ impl TickSchedule {
 }
 
 impl LogManager {
-    /// Does the regular work that is due at `now_ms`. It may wait for a disk, so it is not for an
-    /// async task; see [`LogManager::start_ticking`].
+    /// Runs the periodic work that is due at `now_ms`. This blocks on disk I/O, so do not call it from an async task;
+    /// see [`LogManager::start_ticking`].
     pub fn tick(&self, now_ms: i64) -> TickReport {
         if self.is_closed() {
             return TickReport::default();
@@ -150,8 +150,8 @@ impl LogManager {
         dir.is_some_and(|dir| dir.syncs_together(files) && dir.sync_together())
     }
 
-    /// Has the journals say what they have not said yet, and has what they hold synced in its own
-    /// files, so that the recovery points move.
+    /// Writes the journals' pending entries. With `flush`, first fsyncs the segment files of journaled data, so that
+    /// the recovery points advance.
     fn care_for_journals(&self, settle: bool) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             if settle {
@@ -178,10 +178,13 @@ impl LogManager {
         TickReport { all_offline: self.all_offline(), newly_offline }
     }
 
-    /// Ticks about every second on a thread of this manager until it is closed or dropped. Another
-    /// thread brings the recovery points of logs up to their ends, which may wait for a disk for
-    /// long. `clock` gives the time in ms since 1970; `on_report` gets each report that says
-    /// something.
+    /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. A second thread
+    /// checkpoints the logs, because that can block on the disk for long.
+    ///
+    /// `clock` returns milliseconds since the Unix epoch. `on_report` receives every non-empty report.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be spawned.
     pub fn start_ticking(
         self: &Arc<Self>,
         clock: impl Fn() -> i64 + Clone + Send + 'static,
@@ -203,7 +206,7 @@ impl LogManager {
             manager.checkpoint_logs_if_due(checkpoint_clock());
         })?;
         let earlier = self.ticker.lock().replace(ticker);
-        // Ends the threads of an earlier call, if there was one.
+        // Stop the threads of a previous call, if any.
         drop(earlier);
         Ok(())
     }
@@ -220,14 +223,14 @@ struct Stop {
     wake: Condvar,
 }
 
-/// The manager's own threads; dropping it ends and joins them.
+/// The manager's background threads. Dropping this value stops and joins them.
 pub(super) struct Ticker {
     stop: Arc<Stop>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Ticker {
-    /// Starts a thread that does `work` about every second.
+    /// Starts a thread that runs `work` about once a second.
     fn start(
         &mut self,
         name: &str,
@@ -252,9 +255,9 @@ impl Drop for Ticker {
         *self.stop.wanted.lock() = true;
         self.stop.wake.notify_all();
         for thread in self.threads.drain(..) {
-            // The thread itself may hold the last reference to the manager.
+            // The thread may drop the last reference to the manager, and must not join itself.
             if thread.thread().id() != thread::current().id() {
-                // It catches the panics of what it runs.
+                // The thread catches the panics of its work.
                 let _ = thread.join();
             }
         }

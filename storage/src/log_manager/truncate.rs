@@ -1,10 +1,8 @@
-//! Cutting the ends of many logs at once: what a broker does that follows a new leader in thousands of
-//! partitions.
+//! Truncates many logs at once, for a broker that follows a new leader in thousands of partitions.
 //!
-//! What has to be durable before a log is cut is said for all of them together: one write of the
-//! recovery points and one frame of the journal for each directory. Then the files are cut, several
-//! logs at a time. [`Log::truncate_to`] finds nothing left to say then; where something has come
-//! between, it says it again.
+//! The writes that must be durable before a truncation are batched into one recovery point checkpoint and one journal
+//! frame per log directory. The logs are then truncated in parallel. [`Log::truncate_to`] repeats those writes only if
+//! a log has changed in between.
 
 use std::sync::Arc;
 
@@ -13,10 +11,10 @@ use super::parallel::for_each;
 use crate::log::Log;
 use crate::log::truncate::TruncateError;
 
-/// Logs that are cut at the same time: they wait for the disk most of the time.
+/// Number of logs that are truncated concurrently. The threads mostly wait for the disk.
 const TRUNCATE_THREADS: usize = 8;
 
-/// A log that is to be cut, see [`Log::truncate_to`].
+/// A request to truncate a log; see [`Log::truncate_to`].
 #[derive(Clone, Debug)]
 pub struct Truncation {
     pub log: Arc<Log>,
@@ -25,8 +23,8 @@ pub struct Truncation {
 }
 
 impl LogManager {
-    /// Cuts the ends of many logs. Returns, in no particular order, for each log whether there was
-    /// anything to cut off. It waits for the disks.
+    /// Truncates many logs. Returns, in no particular order, whether each log had anything to remove. Blocks on disk
+    /// I/O.
     pub fn truncate_many(
         &self,
         truncations: Vec<Truncation>,
@@ -38,7 +36,7 @@ impl LogManager {
                 continue;
             }
             let ends = here.iter().map(|cut| cut.log.announce_cut(cut.offset)).collect::<Vec<_>>();
-            // What fails here is tried again, and told, by each log.
+            // After a failure here, each log retries the write and reports the error itself.
             if !dir.log_dir().lower_recovery_points(dir.fs(), &ends) {
                 continue;
             }

@@ -1,7 +1,8 @@
-//! Compaction beside appends, reads, rolls, deleted records, retention, the deletion of the
-//! partition itself and `kill -9`: before random operations of a cleaning the log is compared with
-//! the truth and something happens to it, wherever no lock of the log forbids that. And the other
-//! way round: everything is cleaned before random operations of a reader.
+//! Tests compaction concurrently with appends, reads, rolls, DeleteRecords, retention, partition deletion and
+//! `kill -9`.
+//!
+//! Compaction is paused before random file operations. The log is then compared with the model and modified, unless a
+//! lock prevents that. Conversely, a reader is paused while the log is compacted.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -19,20 +20,20 @@ use crate::log::timestamps::FoundOffset;
 
 const GROWING: Weights = Weights { checkpoint: 1, restart: 0, ..Weights::EVEN };
 
-/// Steps, and those that happen beside the cleaning after them.
+/// Operations to run before a compaction, and operations to run during it.
 type Chapter = (Vec<Step>, Vec<Beside>);
 
 fn chapters() -> impl Strategy<Value = Vec<Chapter>> {
     prop::collection::vec((steps(GROWING, 50), beside()), 1..4)
 }
 
-/// So that there is something to clean.
+/// Rolls every log, so that there are segments to compact.
 fn roll_all(world: &mut World) {
     (0..PARTITIONS).for_each(|partition| world.run(&Step::Roll(partition)));
     world.run(&Step::Sync);
 }
 
-/// With few descriptors files are closed all the time, and opened again by their names.
+/// Generates a limit on open files. With a low limit, files are constantly closed and reopened by name.
 fn files() -> impl Strategy<Value = usize> {
     prop_oneof![Just(usize::MAX), 1..8_usize]
 }
@@ -86,10 +87,10 @@ fn the_power_goes_while_things_happen_beside_a_cleaning() {
     );
 }
 
-/// What a reader asks for.
+/// A read operation.
 #[derive(Clone, Copy, Debug)]
 enum Question {
-    /// From this share of the log on, in percent.
+    /// Reads from this percentage of the log's offset range.
     Records(i64),
     Committed(i64),
     Time(i64),
@@ -129,7 +130,7 @@ fn question() -> impl Strategy<Value = Question> {
     ]
 }
 
-/// A history, whom is asked for what after it, and after how many operations there is a cleaning.
+/// A history, the partition and query to run after it, and the numbers of file operations between compactions.
 type Reading = (Vec<Step>, usize, Question, Vec<usize>, usize, bool);
 
 fn reading() -> impl Strategy<Value = Reading> {
@@ -143,7 +144,7 @@ fn read_beside_cleanings(layer: Layer<'_>, reading: Reading) {
     steps.iter().for_each(|step| world.run(step));
     roll_all(&mut world);
     if is_restarted {
-        // No file is open then, no index in memory.
+        // After a restart no file is open and no index is in memory.
         world.run(&Step::Restart);
     }
     let log = std::sync::Arc::clone(&world.partitions[partition].log);

@@ -1,6 +1,5 @@
-//! One bit of one file is flipped. The next start refuses it, or a reader's checksum tells, or
-//! `barnabas log verify` does; otherwise it does no harm. A reader never gets a record that was
-//! not written, or at another offset, without one of these.
+//! Flips one bit of one file. The flip must be harmless, or be detected by startup, by a reader's checksum or by
+//! `barnabas log verify`. A reader never gets a wrong record or offset undetected.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -27,35 +26,35 @@ use crate::{Committed, Log, TopicPartition};
 
 const DIR: &str = "/a";
 
-/// What became of a flip, the best first.
+/// The effect of a flipped bit, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    /// All is as before.
+    /// Nothing changed.
     Harmless,
-    /// The start refused the log or its directory.
+    /// Startup rejected the log or its directory.
     Refused,
     /// A reader got an error, or a batch with a wrong checksum.
     SeenByReaders,
     SeenByVerify,
-    /// Records were hidden or shown again: Kafka's file of log starts has no checksum.
+    /// Records were hidden or exposed again, because Kafka's log start offset checkpoint has no checksum.
     StartMoved,
-    /// A batch behind the recovery point has another leader epoch, which Kafka's CRC leaves out.
+    /// A batch after the recovery point has a different leader epoch, which Kafka's CRC does not cover.
     EpochOfTail,
-    /// The last batch behind the recovery point has another, higher offset, which that leaves out
-    /// too: no batch follows that would tell.
+    /// The last batch after the recovery point has a higher offset. The CRC does not cover it, and no later batch
+    /// contradicts it.
     OffsetOfLast,
 }
 
-/// A log directory, and what it must show.
+/// A snapshot of a log directory, with its expected contents.
 struct Image {
     mem: MemFs,
     truths: Vec<(TopicPartition, Truth)>,
     files: Vec<PathBuf>,
-    /// Files that the next start walks.
+    /// Segments that the next startup scans.
     tails: Vec<PathBuf>,
 }
 
-/// Directories that were stopped cleanly and not, without compaction and with it.
+/// Images after a clean and an unclean shutdown, with and without compaction.
 static IMAGES: LazyLock<[Image; 4]> = LazyLock::new(|| {
     let weights = Weights { restart: 0, ..Weights::EVEN };
     let world = |is_clean| image(World::new(), weights, is_clean);
@@ -78,7 +77,7 @@ fn image(mut world: World, weights: Weights, is_clean: bool) -> Image {
         compact_an_aborted_transaction(&mut world);
     }
     world.run(&Step::DeleteRecords(0, 60));
-    // Only of a partition with other replicas the high watermark is written down.
+    // The high watermark is checkpointed only for a partition with other replicas.
     let replicated = &world.partitions[1].log;
     replicated.set_committed(Committed::UpTo(replicated.log_end_offset()));
     world.run(&Step::Checkpoint);
@@ -99,7 +98,7 @@ fn image(mut world: World, weights: Weights, is_clean: bool) -> Image {
     Image { mem, truths, files, tails }
 }
 
-/// A cleaned segment has a transaction index then.
+/// Ensures that a compacted segment has a transaction index.
 fn compact_an_aborted_transaction(world: &mut World) {
     let (partition, kind, all) = (0, Kind::Transactional, true);
     world.run(&Step::Append { partition, kind, records: 3, all, timestamp: 0 });
@@ -112,7 +111,7 @@ fn compact_an_aborted_transaction(world: &mut World) {
     assert!(names.iter().any(|entry| entry.name.ends_with(".txnindex")));
 }
 
-/// There is a transaction index then, whatever the history.
+/// Ensures that a transaction index exists, regardless of the history.
 fn abort_one(world: &mut World) {
     let (partition, all) = (1, true);
     let kind = Kind::Transactional;
@@ -122,7 +121,7 @@ fn abort_one(world: &mut World) {
     world.run(&Step::Sync);
 }
 
-/// As the broker does it after a segment was sealed.
+/// Writes the checksums of sealed segments, as the broker does.
 fn write_sums(mem: &MemFs, world: &World) {
     for partition in &world.partitions {
         let (dir, bases) = (partition.log.path(), partition.log.segment_offsets());
@@ -149,7 +148,7 @@ fn files(mem: &MemFs, dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// What a file is for, by its name.
+/// Returns the file's kind: the extension of a segment file, otherwise the file name.
 fn kind(path: &Path) -> String {
     let name = path.file_name().unwrap().to_string_lossy();
     let is_segments = name.starts_with(|first: char| first.is_ascii_digit());
@@ -165,7 +164,7 @@ fn flip(mem: &MemFs, path: &Path, place: u64) {
     file.write_at(&[IoSlice::new(&bytes[at as usize..=at as usize])], at).unwrap();
 }
 
-/// Whether the bit lies in the offset of the last batch.
+/// Returns whether the bit is in the base offset of the last batch.
 fn is_offset_of_last(bytes: &[u8], place: u64) -> bool {
     let at = (place % (bytes.len() as u64 * 8) / 8) as usize;
     let mut last = 0;
@@ -179,7 +178,7 @@ fn is_offset_of_last(bytes: &[u8], place: u64) -> bool {
     (last..last + 8).contains(&at)
 }
 
-/// Flips the bit, starts, reads everything.
+/// Flips the bit, starts the log manager and reads all logs.
 fn outcome(image: &Image, path: &Path, place: u64) -> Outcome {
     let mem = image.mem.copy();
     flip(&mem, path, place);
@@ -201,7 +200,7 @@ fn outcome(image: &Image, path: &Path, place: u64) -> Outcome {
     let mut worst = Outcome::Harmless;
     for (name, truth) in &image.truths {
         let found = process.manager.get(name).map_or(Outcome::SeenByVerify, |log| {
-            // As the metadata says after a start; until then the end is not known to be committed.
+            // The broker would set this from the metadata. Until then the log end is not known to be committed.
             log.set_committed(Committed::Alone);
             look(&log, truth, known)
         });
@@ -216,7 +215,7 @@ fn outcome(image: &Image, path: &Path, place: u64) -> Outcome {
     worst
 }
 
-/// `known` is the harm that nobody can notice in a file.
+/// Compares a log with its model. `tolerated` is the undetectable effect that a flip in this file may have.
 fn look(log: &Log, truth: &Truth, known: Option<Outcome>) -> Outcome {
     if !reads_with_good_checksums(log) {
         return Outcome::SeenByReaders;

@@ -1,4 +1,4 @@
-//! Histories that failed once, as small as they became: each stays, whatever the random ones are.
+//! Regression tests: shrunk histories that once failed.
 
 use super::power_cuts::{self, Outage, survive};
 use super::steps::{Kind, Step};
@@ -9,8 +9,8 @@ fn append(kind: Kind, records: usize, all: bool) -> Step {
     Step::Append { partition: 2, kind, records, all, timestamp: 0 }
 }
 
-/// A clean stop leaves the indexes of the active segment as they are then. What comes after it is
-/// not in them, and they must not be believed once the segment is no longer the last one.
+/// A clean shutdown writes the active segment's indexes. They lack later appends, so they must not be trusted once the
+/// segment has rolled.
 #[test]
 fn an_abort_after_a_clean_stop_is_found_when_the_next_segment_begins_at_the_recovery_point() {
     for seed in (0..200).chain([3_061_569_632_829_849_886]) {
@@ -34,8 +34,7 @@ fn an_abort_after_a_clean_stop_is_found_when_the_next_segment_begins_at_the_reco
     }
 }
 
-/// Of a producer whose records are deleted, and whose marker is not, the sequence is known as long
-/// as there is a snapshot: one that a power cut cannot take.
+/// If a producer's records are deleted but its marker is not, a durable snapshot must preserve its sequence.
 #[test]
 fn a_producers_sequence_outlives_its_deleted_records() {
     for kind in PowerCut::ALL {
@@ -60,8 +59,8 @@ fn a_producers_sequence_outlives_its_deleted_records() {
     }
 }
 
-/// What a start has no file for it need not write back, but the file may come back when the power
-/// goes once more: a deleted folder, or a segment that retention has deleted.
+/// Startup skips journal entries whose file is missing. But a deleted directory or segment can reappear after another
+/// power failure.
 #[test]
 fn what_was_deleted_before_a_kill_comes_back_whole_or_not_at_all() {
     let durable = || [append(Kind::Plain, 1, true), Step::Sync];

@@ -1,5 +1,5 @@
-//! A world's logs are compacted: what each may have lost of its batches is looked up afterwards,
-//! and taken over into its truth. Until the next cleaning no byte of it may change.
+//! Compaction in the simulation. After each run, the surviving records are validated and adopted by the model. They
+//! must then stay unchanged until the next run.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::log::locks::FreeLocks;
 use crate::log_manager::cleaner_threads::Stop;
 
 impl World {
-    /// Time goes by, and one cleaner thread does all that is due, while `beside` happens.
+    /// Advances the clock by `ms` and compacts all due logs on one thread, interleaved with the `concurrent` steps.
     pub(super) fn compact(&mut self, ms: i64, mut beside: &[Beside]) {
         if !self.machine.is_compacted() {
             return;
@@ -25,7 +25,7 @@ impl World {
         let now_ms = self.now_ms;
         let clean_points: Vec<_> = self.partitions.iter().map(|p| p.log.clean_point()).collect();
         self.power().change_work();
-        // A log that fails ends a round, and is let alone in the next one.
+        // A failing log ends a round and is skipped in the next one.
         let mut rounds = 0..PARTITIONS + 1;
         loop {
             for partition in &mut self.partitions {
@@ -50,14 +50,14 @@ impl World {
             } else {
                 assert_eq!(dirty_bytes(log, now_ms), Some(0), "the log still has dirty bytes");
                 let clean = log.clean_point().filter(|_| log.clean_point() != clean_before);
-                // The start of a log counts as clean too, whatever it hides of a batch.
+                // Everything before the log start offset counts as clean too, even part of a batch.
                 let clean = clean.filter(|clean| *clean > log.log_start_offset());
                 partition.truth.take_over_clean(log, now_ms, clean.unwrap_or(0));
             }
         }
     }
 
-    /// One round of a cleaner; takes from `beside` what has happened in it.
+    /// Runs one cleaner round, and removes the steps that ran during it from `concurrent`.
     fn clean_dirtiest(&mut self, now_ms: i64, beside: &mut &[Beside]) -> bool {
         let manager = Arc::clone(&self.process.manager);
         let work = move || manager.clean_dirtiest(0, &Stop::default(), &Clock(now_ms));
@@ -69,7 +69,7 @@ impl World {
                 return None;
             }
             if !self.has_room_for(&next.step) {
-                // Before the next operation, perhaps.
+                // Try again before the next file operation.
                 return Some(0);
             }
             self.run(&next.step);
@@ -80,12 +80,12 @@ impl World {
         is_cleaned
     }
 
-    /// Whether a step, and the comparison after it, need no lock that a cleaner holds.
+    /// Returns whether a step and the following check can run without a lock that the cleaner holds.
     pub(super) fn has_room_for(&self, step: &Step) -> bool {
         let free = self.partitions.iter().map(|partition| partition.log.free_locks());
         let free = free.min().unwrap_or(FreeLocks::All);
         match step {
-            // The locks die with their process.
+            // Killing the process releases its locks.
             Step::Kill => true,
             Step::Look
             | Step::Append { .. }
@@ -98,7 +98,7 @@ impl World {
         }
     }
 
-    /// On the failing disk too.
+    /// Returns whether a partition on the failing disk has dirty bytes.
     pub(super) fn partitions_are_dirty(&self) -> bool {
         let is_dirty = |partition: &Partition| dirty_bytes(&partition.log, self.now_ms) > Some(0);
         let failing = |partition: &Partition| {
@@ -107,7 +107,7 @@ impl World {
         self.partitions.iter().any(|partition| failing(partition) && is_dirty(partition))
     }
 
-    /// Every log can be cleaned up to its last segment, if no transaction is open.
+    /// Asserts that every log can be compacted up to its active segment once no transaction is open.
     pub(super) fn must_compact(&mut self) {
         for partition in 0..PARTITIONS {
             self.run(&Step::EndTransaction { partition, committed: true, all: true });
@@ -125,14 +125,14 @@ impl World {
     }
 }
 
-/// Unless the disk fails.
+/// Returns the cleanable bytes, or `None` if the disk fails.
 fn dirty_bytes(log: &Log, now_ms: i64) -> Option<u64> {
     Some(cleanable(&log.facts(now_ms).ok()?, now_ms).cleanable_bytes)
 }
 
 impl Truth {
-    /// A cleaner may now take what is settled: not the active segment, an open transaction, what
-    /// is not on the disk, or what is young.
+    /// Marks the cleanable range. It ends at the active segment, an open transaction, the durable end offset or the
+    /// compaction lag, whichever comes first.
     fn give_to_cleaner(&mut self, log: &Log, now_ms: i64) {
         if log.failure().is_some() {
             return;
@@ -148,7 +148,7 @@ impl Truth {
         self.past.give(&self.batches, bound, now_ms, DELETE_RETENTION_MS);
     }
 
-    /// A cleaner is at work: the log shows what it has left so far, and nothing else than this.
+    /// Checks the log while compaction is in progress.
     pub(super) fn check_beside_cleaner(&mut self, log: &Log, cleaning_ms: i64) {
         self.give_to_cleaner(log, cleaning_ms);
         self.take_over(parse(read(log, self.start, log.high_watermark())).unwrap());
@@ -156,7 +156,7 @@ impl Truth {
         self.past.is_unfinished = true;
     }
 
-    /// What lies before `end` was cleaned at this time.
+    /// Asserts that the log was fully compacted before `end` at `now_ms`, and adopts its contents.
     fn take_over_clean(&mut self, log: &Log, now_ms: i64, end: i64) {
         let shown = parse(read(log, self.start, log.high_watermark())).unwrap();
         self.past.decide(&self.transactions(i64::MAX));
@@ -171,7 +171,7 @@ impl Truth {
         }
     }
 
-    /// A log was opened that begins at `start`, not after the start in the truth.
+    /// Adopts the contents of a reopened log. Its `start` is at or before the model's.
     pub(super) fn take_over_opened(&mut self, log: &Log, start: i64) {
         self.take_over(parse(read(log, start, log.high_watermark())).unwrap());
     }
@@ -181,7 +181,7 @@ impl Truth {
         shown.iter().filter(|batch| batch.header.base_offset < bound).cloned().collect()
     }
 
-    /// What is shown, once it has been judged, is the truth.
+    /// Validates the log's batches and makes them the expected contents.
     fn take_over(&mut self, shown: Vec<Shown>) {
         let cleaned = self.cleaned(&shown);
         self.past.decide(&self.transactions(i64::MAX));
@@ -189,7 +189,7 @@ impl Truth {
         let bound = self.past.bound();
         let later = self.batches.iter().filter(|batch| batch.base >= bound).cloned();
         let first = cleaned.first().map_or(bound, |batch| batch.header.base_offset);
-        // Before the log's start, where nobody looks.
+        // Batches before the log start offset, which readers cannot see.
         let hidden = self.batches.iter().filter(|batch| batch.base < first.min(bound));
         let hidden = hidden.filter(|batch| batch.end() <= self.start).cloned();
         let remnant = |batch: &Batch| {
@@ -203,7 +203,7 @@ impl Truth {
 }
 
 impl Batch {
-    /// The time of the last record.
+    /// Returns the timestamp of the last record.
     fn latest(&self) -> i64 {
         self.timestamp + self.records - 1
     }

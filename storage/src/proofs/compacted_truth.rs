@@ -1,13 +1,13 @@
-//! What compaction may take from a log, and what not: a comparison of what is shown with what was
-//! once written. Nothing here knows how a cleaner works.
+//! A model of the records that compaction may remove. It compares a log with the records that were originally written,
+//! and is independent of the cleaner's implementation.
 //!
-//! | rule | |
+//! | check | rule |
 //! |---|---|
-//! | [`Past::is_remnant`] | a batch that is shown has some of its records, all as they were written |
-//! | [`Past::may_be_gone`] | a record is gone only if its transaction was aborted, if a newer one of its key was cleaned with it, or, a tombstone, past its time |
-//! | [`Past::shows_last_values`] | no key has an older value than its newest one |
-//! | [`Past::keeps_producers`] | of every producer the last batch is there, with or without records |
-//! | [`Past::is_clean`] | after a cleaning that went well: one record a key, none aborted, no tombstone past its time |
+//! | [`CompactionModel::check_batch`] | a remaining batch has a subset of its original records, unchanged |
+//! | [`CompactionModel::check_removals`] | only aborted records, superseded records and expired tombstones are removed |
+//! | [`CompactionModel::check_latest_values`] | no key resolves to an older value than its latest |
+//! | [`CompactionModel::check_producers`] | each producer's last batch remains, even if it is empty |
+//! | [`CompactionModel::check_fully_compacted`] | a successful run leaves one record per key, no aborted record and no expired tombstone |
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,7 +16,7 @@ use protocol_codec::records::{BatchHeader, split_batches};
 
 use super::truth::{Batch, TRANSACTIONAL_PRODUCER};
 
-/// A batch as it lies in a log.
+/// A batch as read from a log.
 #[derive(Clone, Debug)]
 pub(super) struct Shown {
     pub(super) header: BatchHeader,
@@ -38,7 +38,7 @@ impl Record {
     }
 }
 
-/// All batches of these bytes, their checksums compared.
+/// Parses all batches and verifies their checksums.
 pub(super) fn parse(bytes: Bytes) -> Result<Vec<Shown>, String> {
     let parse_one = |batch: protocol_codec::records::Batch| {
         let (view, header) = (batch.view(), *batch.header());
@@ -59,42 +59,42 @@ pub(super) fn parse(bytes: Bytes) -> Result<Vec<Shown>, String> {
     split_batches(bytes).map(|batch| parse_one(batch.map_err(|error| error.to_string())?)).collect()
 }
 
-/// The part of a log that was ever given to a cleaner, as it was written.
+/// The original contents of the part of a log that has ever been cleanable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Past {
     written: BTreeMap<i64, Given>,
-    /// Nothing from here on was ever given to a cleaner.
+    /// No offset from here on has ever been cleanable.
     bound: i64,
-    /// Where the log ended when a cleaner saw it last.
+    /// The log end offset at the cleaner's last run.
     known: i64,
-    /// A cleaning may not have ended: any part of it may be done.
+    /// A compaction may have been interrupted at any point.
     pub(super) is_unfinished: bool,
 }
 
-/// A batch that was given to a cleaner.
+/// A batch in the cleanable range.
 #[derive(Clone, Debug)]
 struct Given {
     batch: Batch,
     shown: Shown,
-    /// For the first time.
+    /// When the batch first became cleanable.
     at_ms: i64,
-    /// And again after its tombstones' time had passed.
+    /// The batch was cleanable again after its delete horizon.
     again_late: bool,
-    /// And when its producer had written another one.
+    /// The batch was cleanable after its producer had written a later one.
     overtaken: bool,
     fate: Fate,
 }
 
-/// What became of the transaction of a batch.
+/// The status of a batch's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// It was committed, or there was none.
+    /// Committed or non-transactional.
     Committed,
     Aborted,
     Open,
 }
 
-/// Aborted transactions, the first and the last offset of each, and where an open one begins.
+/// The first and last offset of each aborted transaction, and the first offset of the open one.
 pub(super) type Transactions = (Vec<(i64, i64)>, Option<i64>);
 
 fn fate(batch: &Batch, (aborted, open): &Transactions) -> Fate {
@@ -110,7 +110,7 @@ fn fate(batch: &Batch, (aborted, open): &Transactions) -> Fate {
 }
 
 impl Given {
-    /// Whether readers of what was committed get its records.
+    /// Returns whether `read_committed` consumers receive its records.
     fn is_live(&self) -> bool {
         self.fate == Fate::Committed && !self.batch.is_marker()
     }
@@ -121,17 +121,17 @@ impl Past {
         self.bound
     }
 
-    /// A cleaner has gone by what lies before this.
+    /// Returns the offset before which the cleaner has relied on the log's contents.
     pub(super) fn known(&self) -> i64 {
         self.known
     }
 
-    /// What was given to a cleaner, as it was written.
+    /// Returns the cleanable batches as originally written.
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
         self.written.values().map(|given| &given.batch)
     }
 
-    /// A cleaner is given the part before `bound` of the log that now has `batches`.
+    /// Marks the `batches` before `bound` as cleanable.
     pub(super) fn give(
         &mut self,
         batches: &[Batch],
@@ -156,25 +156,25 @@ impl Past {
         self.is_unfinished = true;
     }
 
-    /// The log was cut off at `end`.
+    /// Asserts that a truncation to `end` removes no compacted data.
     pub(super) fn cut(&mut self, end: i64) {
         assert!(end >= self.bound, "compacted data was lost from offset {end}");
     }
 
-    /// The log begins anew behind all of this.
+    /// Clears the model, because the log restarts after all of its batches.
     pub(super) fn forget(&mut self) {
         self.written.clear();
     }
 
-    /// These transactions are in the log now.
+    /// Updates each batch's transaction status from the log's current transactions.
     pub(super) fn decide(&mut self, transactions: &Transactions) {
         for given in self.written.values_mut() {
             given.fate = fate(&given.batch, transactions);
         }
     }
 
-    /// Whether a log that begins at `start` may show this before [`Past::bound`]. What lies before
-    /// `start` may be there or not.
+    /// Validates the batches before [`CompactionModel::bound`] of a log that starts at `start`. Earlier records are
+    /// optional.
     pub(super) fn judge(
         &self,
         shown: &[Shown],
@@ -200,7 +200,7 @@ impl Past {
             return Err(format!("{header:?} is not {:?}", given.shown.header));
         }
         let mut rest = given.shown.records.iter();
-        // All in this order, with others between them.
+        // The records must be a subsequence of the originals.
         if !shown.records.iter().all(|record| rest.any(|written| written == record)) {
             return Err(format!(
                 "{:?} is not a subsequence of {:?}",
@@ -208,7 +208,7 @@ impl Past {
             ));
         }
         let latest = shown.records.iter().map(|record| record.timestamp).max();
-        // One without records has the time of those that went last.
+        // An empty batch keeps the max timestamp of the records that were removed last.
         let mut times = given.shown.records.iter().map(|record| record.timestamp);
         if latest.is_some_and(|latest| latest != header.max_timestamp)
             || !times.any(|time| time == header.max_timestamp)
@@ -244,7 +244,7 @@ impl Past {
         Ok(())
     }
 
-    /// Whether a batch is there of the transaction that this marker ends.
+    /// Returns whether any batch remains of the transaction that `marker` ends.
     fn shows_transaction(&self, shown: &[Shown], marker: i64) -> bool {
         let before = self.written.range(..marker).rev();
         let mut transaction = before.take_while(|(_, given)| !given.batch.is_marker());
@@ -281,7 +281,7 @@ impl Past {
         }
     }
 
-    /// Whether what lies before `end` has been cleaned at `now_ms`, thoroughly.
+    /// Checks that the log is fully compacted before `end` as of `now_ms`.
     pub(super) fn is_clean(&self, shown: &[Shown], end: i64, now_ms: i64) -> Result<(), String> {
         let mut keys = HashSet::new();
         for record in self.live(shown).filter(|record| record.offset < end) {
@@ -305,7 +305,7 @@ impl Past {
         Ok(())
     }
 
-    /// Where each key was written last, and not aborted.
+    /// Returns the offset of each key's latest committed record.
     fn newest(&self) -> HashMap<&Option<Vec<u8>>, i64> {
         let given = self.written.values();
         let batches = given.filter(|given| given.is_live());
@@ -313,7 +313,7 @@ impl Past {
         records.map(|record| (&record.key, record.offset)).collect()
     }
 
-    /// Records that are shown to readers of what was committed.
+    /// Returns the records that `read_committed` consumers receive.
     fn live<'a>(&self, shown: &'a [Shown]) -> impl Iterator<Item = &'a Record> {
         let is_live = |batch: &&Shown| {
             let given = self.written.get(&batch.header.base_offset);
@@ -327,7 +327,7 @@ fn records(shown: &[Shown]) -> impl Iterator<Item = &Record> {
     shown.iter().flat_map(|batch| &batch.records)
 }
 
-/// The base offset of the last batch of each producer.
+/// Returns the base offset of each producer's last batch.
 fn last_of_producers<'a>(batches: impl Iterator<Item = &'a Batch>) -> HashMap<i64, i64> {
     batches.filter_map(|batch| Some((batch.producer()?, batch.base))).collect()
 }

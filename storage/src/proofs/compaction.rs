@@ -1,5 +1,4 @@
-//! Compaction together with all else that happens to logs: random histories, power cuts at the
-//! changes that a cleaning makes, and disks that fail under it.
+//! Tests compaction with random histories, power failures during compaction, and failing disks.
 
 use proptest::prelude::*;
 
@@ -32,7 +31,7 @@ fn what_compaction_leaves_is_right_whatever_happens() {
     });
 }
 
-/// The marker is visible when the cleaner comes, but not durable.
+/// The marker is visible but not durable when the cleaner runs.
 #[test]
 fn a_transaction_is_compacted_only_once_its_marker_is_durable() {
     let append = |kind, records, timestamp| {
@@ -58,7 +57,7 @@ fn a_transaction_is_compacted_only_once_its_marker_is_durable() {
     world.must_compact();
 }
 
-/// A later batch of its producer is in the log when the cleaner comes, but not durable.
+/// The producer's later batch is in the log but not durable when the cleaner runs.
 #[test]
 fn the_last_batch_of_a_producer_goes_only_once_a_later_one_is_durable() {
     let append =
@@ -78,7 +77,7 @@ fn the_last_batch_of_a_producer_goes_only_once_a_later_one_is_durable() {
     world.run(&append(2, Kind::Transactional, false));
 }
 
-/// What lies before the start of a log passes for clean; the power must not bring it back.
+/// Records before the log start offset count as clean, so a power failure must not restore them.
 #[test]
 fn deleted_records_do_not_come_back_as_clean_ones() {
     let append = |partition, kind, records, timestamp| Step::Append {
@@ -115,8 +114,7 @@ fn deleted_records_do_not_come_back_as_clean_ones() {
     world.must_compact();
 }
 
-/// Its start, which lies behind all that was durable, outlives the power; what is known of producers
-/// does not, as in Kafka.
+/// A log start offset beyond the durable end survives the power failure. As in Kafka, the producer state does not.
 #[test]
 fn a_cleaned_log_that_begins_anew_knows_no_producers() {
     let append =
@@ -143,7 +141,7 @@ fn a_cleaned_log_that_begins_anew_knows_no_producers() {
     live_through(&mut world, vec![(before, cut), (after, None)]);
 }
 
-/// Outages at changes that are made while logs are cleaned.
+/// Generates power failures at disk writes during compaction.
 pub(super) fn outage_of_cleaning() -> impl Strategy<Value = Outage> {
     outage(COMPACTING, 200)
 }
@@ -164,22 +162,22 @@ fn the_power_goes_at_a_change_of_a_cleaning() {
 }
 
 const DIRS: &[&str] = &["/a", "/b"];
-/// Not the one with the metadata.
+/// The directory that does not hold the metadata.
 const FAILING: &str = "/b";
-/// A full disk is not tried again before that.
+/// Delay before compaction is retried after a full disk.
 const NO_SPACE_WAIT_MS: i64 = 300_000;
 
-/// A history, and which operation fails after its first cleaning has begun.
+/// Generates a history, and the index of the operation that fails once its first compaction starts.
 fn failure() -> impl Strategy<Value = (Vec<Step>, usize)> {
     (steps(Weights { restart: 0, ..COMPACTING }, 120), 0..40_usize)
 }
 
-/// Not the journal, which has its room from the start.
+/// Limits a rule to partition files. The journal is excluded, because its space is preallocated.
 fn of_failing_partitions(rule: Rule) -> Rule {
     Rule { path_contains: format!("{FAILING}/topic"), ..rule }
 }
 
-/// Does the steps; operations fail on one of two disks, but only while logs are cleaned.
+/// Runs the history. Operations on one of two disks fail, but only during compaction.
 fn fail_while_cleaning(history: &[Step], rules: impl IntoIterator<Item = Rule>) -> World {
     let mut world = compacted(DIRS, &|fs| fs, Power::default());
     world.failing = Some(FAILING);
@@ -221,7 +219,7 @@ fn an_operation_of_a_cleaning_fails() {
     }
 }
 
-/// After a failed write, or when there is no room for it.
+/// The cleanup follows an I/O error or a full disk.
 #[test]
 fn what_a_cleaning_has_begun_cannot_be_thrown_away() {
     for fault in [Fault::Io, Fault::NoSpace] {
@@ -232,7 +230,7 @@ fn what_a_cleaning_has_begun_cannot_be_thrown_away() {
     }
 }
 
-/// It stays until the next start, and does no harm.
+/// The replaced files are harmless and stay until the next startup.
 #[test]
 fn what_a_cleaning_has_replaced_cannot_be_removed() {
     let cases = Cases { short: 100, long: 5_000 };
@@ -244,7 +242,7 @@ fn what_a_cleaning_has_replaced_cannot_be_removed() {
         history.iter().for_each(|step| world.run(step));
         world.run(&Step::EndTransaction { partition: 0, committed: true, all: true });
         for step in [Step::Sync, Step::Roll(0), Step::Sync, Step::Compact(10_000)] {
-            // The same key twice.
+            // Write the same key repeatedly.
             world.must_append(0);
             world.run(&step);
         }
@@ -265,7 +263,7 @@ fn has_deleted_files(world: &World) -> bool {
     })
 }
 
-/// The log does not open then; the next start has all of it.
+/// The log then fails to open, but the next startup recovers all of it.
 #[test]
 fn a_removal_fails_at_the_start_after_a_cleaning() {
     let cases = Cases { short: 100, long: 5_000 };
@@ -298,14 +296,14 @@ fn the_disk_is_full_while_logs_are_cleaned() {
             assert_eq!(partition.log.failure(), None, "a full disk must not fail the log");
         }
         world.make_what_is_missing();
-        // Without a restart.
+        // Compaction resumes without a restart.
         world.run(&Step::Tick(NO_SPACE_WAIT_MS));
         world.must_compact();
     });
 }
 
-/// The only snapshot that outlives the power cut knows a transaction as open whose marker a cleaning
-/// has emptied since.
+/// The only snapshot that survives the power failure lists a transaction as open, but compaction has since emptied its
+/// marker.
 #[test]
 fn a_transaction_does_not_come_back_after_its_marker_is_cleaned() {
     let append = |partition, kind, records| Step::Append {
@@ -337,7 +335,7 @@ fn a_transaction_does_not_come_back_after_its_marker_is_cleaned() {
         Step::Compact(640),
         append(0, Kind::Plain, 1),
     ];
-    // One write of the first cleaning fails.
+    // One write of the first compaction fails.
     let failed = Rule { skip: 2, ..Rule::next(Op::Write, 1, Fault::Io) };
     for seed in (0..50).chain([2_541_153_526_474_839_998]) {
         for kind in PowerCut::ALL {

@@ -1,5 +1,5 @@
-//! Do the proofs of compaction fail when it breaks a promise? As in `mutants.rs` some mutants are
-//! file systems that lie. Others are the cleaner's own filter, told something wrong.
+//! Mutation tests for the compaction property tests. As in `mutants.rs`, some mutants are faulty file systems. The
+//! others give wrong inputs to the cleaner's filter.
 
 use std::collections::HashMap;
 
@@ -59,16 +59,16 @@ fn a_forgotten_tombstone_horizon_is_caught() {
     assert!(try_to_prove("no tombstone horizon", CASES, outages, property).is_err());
 }
 
-/// What a cleaner believes of a log.
+/// The inputs of the cleaner's filter.
 struct Belief {
-    /// The offset of each key that stays.
+    /// The offset to keep for each key.
     map: OffsetMap,
     last_records: HashMap<i64, LastRecord>,
     aborted: Vec<AbortedTxn>,
     delete_retention_ms: i64,
 }
 
-/// A log of keys that come again and again, tombstones among them, and what is aborted of it.
+/// Builds a log with repeated keys, tombstones and aborted transactions.
 fn log() -> Truth {
     let mut world = compacted(&["/a"], &|fs| fs, Power::default());
     let partition = 0;
@@ -79,7 +79,7 @@ fn log() -> Truth {
         let committed = number % 2 == 0;
         world.run(&Step::EndTransaction { partition, committed, all: false });
     }
-    // All that is above has been overtaken then.
+    // These records supersede all of the above.
     for timestamp in [0, 3, 6] {
         world.run(&Step::Append {
             partition,
@@ -153,7 +153,7 @@ fn clean(bytes: Bytes, belief: &Belief, now_ms: i64) -> Bytes {
     out.into()
 }
 
-/// Two cleanings by a cleaner that is told what `lie` makes of the truth.
+/// Compacts the log repeatedly with inputs changed by `mutation`, and validates each result.
 fn judge(lie: impl Fn(&mut Belief, &Truth)) -> Result<(), String> {
     let truth = log();
     let mut belief = truth_about(&truth);

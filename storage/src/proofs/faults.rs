@@ -1,6 +1,5 @@
-//! Full and broken disks. Of two log directories one fails; whatever happens there, nothing that
-//! was acknowledged is lost, what can be read is right, nothing panics, and the partitions of the
-//! other directory notice nothing.
+//! Tests with full and failing disks. One of two log directories fails. No acknowledged record may be lost, reads must
+//! be correct, nothing may panic, and the other directory must be unaffected.
 
 use proptest::prelude::*;
 
@@ -12,10 +11,10 @@ use super::world::{Least, World};
 use crate::fs::{Fault, Op, PowerCut, Rule};
 
 const DIRS: &[&str] = &["/a", "/b"];
-/// Not the one with the metadata.
+/// The directory that does not hold the metadata.
 const FAILING: &str = "/b";
 
-/// A world in which an operation on the failing disk ends so, after `skip` that go well.
+/// Returns a world in which `op` on the failing disk hits `fault`, after `skip` successes.
 fn world(op: Op, skip: usize, times: usize, fault: Fault) -> World {
     let mut world = World::with(DIRS, &|fs| fs, Power::default());
     world.failing = Some(FAILING);
@@ -26,7 +25,7 @@ fn world(op: Op, skip: usize, times: usize, fault: Fault) -> World {
 
 const WITHOUT_STOPS: Weights = Weights { restart: 0, ..Weights::EVEN };
 
-/// From the write number `at` on the disk is full, until there is room again.
+/// Runs a history in which the disk is full from write number `at`, and then frees space.
 fn fill_the_disk(history: &[Step], at: usize, fault: Fault) {
     let mut world = world(Op::Write, at, usize::MAX - 1, fault);
     history.iter().for_each(|step| world.run(step));
@@ -35,7 +34,7 @@ fn fill_the_disk(history: &[Step], at: usize, fault: Fault) {
     for partition in &world.partitions {
         assert_eq!(partition.log.failure(), None, "a full disk must not fail the log");
     }
-    // Without a restart.
+    // Appends resume without a restart.
     world.must_go_on();
 }
 
@@ -60,7 +59,7 @@ fn the_disk_is_full_at_every_write_of_a_history() {
     report(&format!("full disk: {runs} runs of {histories} histories of seed {first}"));
 }
 
-/// What fails, and how it ends.
+/// A history, the index of the failing operation, and the final power failure.
 type Failure = (Vec<Step>, usize, (PowerCut, u64));
 
 fn failure() -> impl Strategy<Value = Failure> {

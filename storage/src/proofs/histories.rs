@@ -1,5 +1,5 @@
-//! Random histories of several partitions against the truth: after every step each log shows what
-//! was written to it, and after every start it holds what it must.
+//! Compares random histories on several partitions with the model. Each log must match after every step, and keep its
+//! acknowledged records across every restart.
 
 use proptest::prelude::*;
 
@@ -8,16 +8,16 @@ use super::steps::{Step, Weights, steps};
 use super::world::World;
 use crate::fs::PowerCut;
 
-/// A part of a history, and the power cut that ends it.
+/// A part of a history, with the optional power failure that ends it.
 pub(super) type Chapter = (Vec<Step>, Option<(PowerCut, u64)>);
 
-/// Histories in parts of up to so many steps.
+/// Generates histories with up to `steps_max` steps per phase.
 pub(super) fn chapters(weights: Weights, steps_max: usize) -> impl Strategy<Value = Vec<Chapter>> {
     let cut = (power_cut(), any::<u64>());
     prop::collection::vec((steps(weights, steps_max), prop::option::of(cut)), 1..4)
 }
 
-/// Runs them, and sees whether the logs take more.
+/// Runs the phases, then asserts that the logs still accept appends.
 pub(super) fn live_through(world: &mut World, chapters: Vec<Chapter>) {
     for (steps, cut) in chapters {
         steps.iter().for_each(|step| world.run(step));

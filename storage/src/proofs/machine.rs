@@ -1,4 +1,4 @@
-//! A machine with its disks, and the log manager of a process that runs on it.
+//! A simulated machine with its disks, and the process that runs a log manager on it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{FaultyFs, Fs, MemFs};
 use crate::{CleanerClock, CleanerConfig, LogConfig, LogManager, LogManagerConfig, RecoveryReport};
 
-/// Of the records of a world.
+/// Number of distinct record keys.
 pub(super) const KEYS: usize = 7;
 pub(super) const COMPACTION_LAG_MS: i64 = 100;
 pub(super) const DELETE_RETENTION_MS: i64 = 1_500;
 
-/// Puts a file system between the faults and the disk, for mutants.
+/// Inserts a file system between the fault injector and the disk, for mutation tests.
 pub(super) type Layer<'a> = &'a dyn Fn(Arc<dyn Fs>) -> Arc<dyn Fs>;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) struct Machine {
     pub(super) config: LogManagerConfig,
 }
 
-/// A process that runs.
+/// A running process.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) manager: Arc<LogManager>,
@@ -39,7 +39,7 @@ impl Drop for Process {
 }
 
 impl Machine {
-    /// With directories that a node has formatted.
+    /// Creates a machine with formatted log directories.
     pub(super) fn new(dirs: &'static [&'static str], layer: Layer<'_>) -> Self {
         let machine = Self::of(MemFs::new(), dirs, layer);
         machine.data_dirs(&machine.mem).unwrap();
@@ -50,7 +50,7 @@ impl Machine {
         machine
     }
 
-    /// With what lies on this disk.
+    /// Creates a machine from an existing disk.
     pub(super) fn of(mem: MemFs, dirs: &'static [&'static str], layer: Layer<'_>) -> Self {
         let faulty = FaultyFs::new(layer(Arc::new(mem.clone())));
         Self { mem, faulty, dirs, config: config() }
@@ -84,7 +84,7 @@ impl Machine {
         Ok((process, report))
     }
 
-    /// From the next start on all logs are compacted, and lose their oldest segments too.
+    /// Enables compaction, in addition to retention, for all logs from the next startup.
     pub(super) fn compact(&mut self) {
         self.config.default_log_config.cleanup_policy.compact = true;
     }
@@ -98,7 +98,7 @@ impl Machine {
     }
 }
 
-/// A moment, for a cleaner.
+/// A fixed clock for the cleaner. Each read is a pause point.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock(pub(super) i64);
 
@@ -114,7 +114,7 @@ impl CleanerClock for Clock {
     }
 }
 
-/// No threads here either, and not room enough for all keys at once.
+/// Starts no threads, and uses an offset map that is too small for all keys.
 fn cleaner_config() -> CleanerConfig {
     CleanerConfig {
         enable: false,
@@ -125,7 +125,7 @@ fn cleaner_config() -> CleanerConfig {
     }
 }
 
-/// Small segments, and no threads: what is queued is done when a step says so.
+/// Uses small segments and no threads, so queued work runs only when a step requests it.
 fn config() -> LogManagerConfig {
     LogManagerConfig {
         default_log_config: log_config(),

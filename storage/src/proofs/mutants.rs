@@ -1,6 +1,5 @@
-//! Do the proofs fail when a promise is broken? Each mutant is a file system that lies in one way;
-//! for whoever looks at the product from below this is the same as a product that forgets the
-//! operation, or does it too late. Each must be caught.
+//! Mutation tests, which check that the property tests detect broken guarantees. Each mutant is a file system that
+//! misbehaves in one way. That is equivalent to storage code that omits or delays the operation.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -14,13 +13,13 @@ use super::steps::Weights;
 use super::world::World;
 use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
-/// What is not done as it was asked for.
+/// The way in which a mutant file system misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lie {
-    /// Of files whose names have this in them.
+    /// Skips the fsync of files whose path contains this string.
     SyncsNothing(&'static str),
     SyncsNoNames,
-    /// While segments there are replaced, and until the old ones are removed.
+    /// Skips directory fsyncs from the start of a segment swap until the old segments are removed.
     SyncsNoNamesOfSwaps,
     DropsTheEndOfWrites(&'static str),
     WritesAtWrongPlaces,
@@ -31,7 +30,7 @@ pub(super) enum Lie {
     ForgetsOnOpen,
     FlipsABitOfReads,
     HidesTheLastFile,
-    /// What has this name now, instead of what was opened.
+    /// Reads the file that has the name now, instead of the file that was opened.
     ReadsByName,
 }
 
@@ -148,7 +147,7 @@ impl File for LyingFile {
     fn sync_data(&self) -> io::Result<()> {
         match self.lie {
             Lie::SyncsNothing(part) if concerns(&self.path, part) => Ok(()),
-            // What is written under this name is renamed next.
+            // A `.tmp` file is renamed next.
             Lie::RenamesBeforeItWrites if concerns(&self.path, ".tmp") => Ok(()),
             _ => self.inner.sync_data(),
         }
@@ -170,7 +169,7 @@ impl File for LyingFile {
     }
 }
 
-/// Power cuts, beneath which the disk lies.
+/// Asserts that the power failure tests fail on a file system with this mutation.
 fn must_be_caught(lie: Lie) {
     let property = move |outage: Outage| {
         let layer = move |inner: Arc<dyn Fs>| Arc::new(LyingFs { inner, lie }) as Arc<dyn Fs>;

@@ -1,6 +1,5 @@
-//! Two threads that take turns: one works, and stops before certain operations of the disk or looks
-//! at the clock; the other does what it likes meanwhile. Never do both run, so that a history is the
-//! same every time.
+//! Deterministic interleaving of two threads. A worker pauses before selected file operations or clock reads, and the
+//! other thread runs in the meantime. They never run at the same time, so every history is reproducible.
 
 use std::cell::RefCell;
 use std::panic::resume_unwind;
@@ -11,15 +10,15 @@ thread_local! {
     static TURNS: RefCell<Option<Turns>> = const { RefCell::new(None) };
 }
 
-/// Of a thread that stops now and then.
+/// The pause state of the worker thread.
 struct Turns {
     stopped: Sender<()>,
     go_on: Receiver<usize>,
-    /// Operations before it stops.
+    /// Number of operations until the next pause.
     left: usize,
 }
 
-/// Before each operation: whether it is the turn of another.
+/// A pause point. Call it before each operation, so that the other thread can run.
 pub(super) fn point() {
     TURNS.with_borrow_mut(|turns| {
         let Some(Turns { stopped, go_on, left }) = turns else { return };
@@ -29,14 +28,14 @@ pub(super) fn point() {
         }
         match stopped.send(()).ok().and_then(|()| go_on.recv().ok()) {
             Some(next) => *left = next,
-            // Nobody wants it to stop again.
+            // No further pause was requested.
             None => *turns = None,
         }
     });
 }
 
-/// Does `work` in a thread of its own, which stops after so many operations. Then it is the turn of
-/// `meanwhile`, which says after how many more it stops again, if it does.
+/// Runs `work` on its own thread and pauses it after `first` operations. `meanwhile` runs during each pause, and
+/// returns the number of operations until the next one, or `None` to stop pausing.
 pub(super) fn take_turns<T: Send>(
     first: usize,
     work: impl FnOnce() -> T + Send,
@@ -83,7 +82,7 @@ mod tests {
         };
         assert_eq!(take_turns(2, work, meanwhile), "done");
         assert_eq!(seen, [2, 3, 7]);
-        // Without a thread that waits for it nothing stops.
+        // Outside `take_turns` a pause point does nothing.
         point();
     }
 

@@ -1,6 +1,5 @@
-//! A switch between the product and its disks that goes off at a certain change: the process sees
-//! errors from then on, and nothing of what it still tries reaches a disk. And the place where a
-//! thread stops for another, before an operation (see `pauses.rs`).
+//! A file system wrapper that simulates a power failure at a chosen write. After that every operation fails, and
+//! nothing reaches the disk. Each operation is also a pause point (see `pauses.rs`).
 
 use std::io::{self, IoSlice};
 use std::mem;
@@ -14,7 +13,7 @@ use parking_lot::Mutex;
 use super::pauses;
 use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
-/// The power of a process on a machine; clones share it.
+/// The power switch of a simulated process. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Power {
     machine: Arc<Mutex<State>>,
@@ -25,18 +24,17 @@ pub(super) struct Power {
 struct State {
     is_off: bool,
     cut: Option<Cut>,
-    /// Counts while a log is cleaned, in the place of the other.
+    /// Replaces `trigger` while a log is being compacted.
     cut_of_cleaning: Option<Cut>,
 }
 
-/// When the power goes: at the change number `at`, from 0 on, of a file whose path has one of
-/// `paths` in it.
+/// Triggers a power failure at change number `at`, counted from 0, among files whose path contains one of `paths`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cut {
     pub(super) at: u64,
-    /// Empty: any path.
+    /// An empty list matches all paths.
     pub(super) paths: &'static [&'static str],
-    /// The change is done, but the process does not hear of it.
+    /// The change reaches the disk, but the process still gets an error.
     pub(super) is_done: bool,
 }
 
@@ -45,7 +43,7 @@ impl Power {
         Self::of(State { cut: Some(cut), ..State::default() })
     }
 
-    /// Only changes count that are made while logs are cleaned.
+    /// Like `until`, but counts only changes during compaction.
     pub(super) fn until_cleaning(cut: Cut) -> Self {
         Self::of(State { cut_of_cleaning: Some(cut), ..State::default() })
     }
@@ -54,13 +52,13 @@ impl Power {
         Self { machine: Arc::new(Mutex::new(state)), is_killed: Arc::default() }
     }
 
-    /// A cleaning begins or ends.
+    /// Switches triggers when compaction starts or ends.
     pub(super) fn change_work(&self) {
         let State { cut, cut_of_cleaning, .. } = &mut *self.machine.lock();
         mem::swap(cut, cut_of_cleaning);
     }
 
-    /// For the next process on the same machine.
+    /// Returns the switch for the next process on the same machine.
     pub(super) fn of_next_process(&self) -> Self {
         Self { machine: Arc::clone(&self.machine), is_killed: Arc::default() }
     }
@@ -69,17 +67,17 @@ impl Power {
         self.machine.lock().is_off
     }
 
-    /// Nothing that is still tried reaches a disk.
+    /// Cuts the power, so that no further operation reaches the disk.
     pub(super) fn turn_off(&self) {
         self.machine.lock().is_off = true;
     }
 
-    /// Nothing that this process still tries reaches a disk.
+    /// Kills this process, so that none of its further operations reaches the disk.
     pub(super) fn kill(&self) {
         self.is_killed.store(true, Ordering::Relaxed);
     }
 
-    /// Before each operation, which may have to wait for its turn.
+    /// Runs before each operation. It may pause, and fails if the process is dead.
     fn check(&self) -> io::Result<()> {
         pauses::point();
         let is_dead = self.is_killed.load(Ordering::Relaxed) || self.is_off();
@@ -115,7 +113,7 @@ impl Cut {
     }
 }
 
-/// Disks behind a switch.
+/// A file system that is controlled by a [`Power`] switch.
 #[derive(Clone, Debug)]
 pub(super) struct PoweredFs {
     inner: Arc<dyn Fs>,

@@ -1,6 +1,6 @@
-//! The power goes at any change of the disk: in the middle of a batch, between a rename and the
-//! sync of its directory, during a clean stop, during a recovery. What was acknowledged is there
-//! afterwards, what a reader has seen with `acks=all` too, and every log opens.
+//! Tests a power failure at any disk change: in the middle of a batch, between a rename and its directory fsync, during
+//! shutdown and during recovery. Afterwards every log must open and contain all acknowledged records, and all
+//! `acks=all` records that a reader has seen.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,7 @@ use super::steps::{Step, Weights, steps};
 use super::world::World;
 use crate::fs::PowerCut;
 
-/// A history, when the power goes in it, and what the disk makes of it.
+/// A history, the point at which the power fails, and the effect on unsynced data.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     pub(super) steps: Vec<Step>,
@@ -19,7 +19,7 @@ pub(super) struct Outage {
     pub(super) is_done: bool,
     pub(super) kind: PowerCut,
     pub(super) seed: u64,
-    /// The power goes once more during the start after it.
+    /// The point of a second power failure, during the following startup.
     pub(super) again_at: Option<u64>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn outage(weights: Weights, changes: u64) -> impl Strategy<Value = Ou
     })
 }
 
-/// Runs the history on `world`, whose power goes in it.
+/// Runs the history with its power failure, and checks the recovery.
 pub(super) fn survive(world: &mut World, outage: &Outage) {
     outage.steps.iter().for_each(|step| world.run(step));
     world.check();

@@ -8,14 +8,14 @@ use std::{env, io, thread};
 use proptest::strategy::{Strategy, ValueTree as _};
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
-/// How many cases a proof has.
+/// The number of cases in a normal and in a long run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cases {
     pub(super) short: u32,
     pub(super) long: u32,
 }
 
-/// Whether the long forms are asked for.
+/// Returns whether `BARNABAS_LONG` requests a long run.
 pub(super) fn is_long() -> bool {
     env::var_os("BARNABAS_LONG").is_some()
 }
@@ -26,7 +26,7 @@ impl Cases {
     }
 }
 
-/// The short form looks at the same cases every time, the long one at others.
+/// Returns `BARNABAS_SEED` if set. Otherwise a normal run uses a fixed seed and a long run uses the time.
 pub(super) fn seed() -> u64 {
     let chosen = env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let of_the_day = || {
@@ -48,7 +48,7 @@ pub(super) fn prove<S: Strategy>(
     }
 }
 
-/// As [`prove`], but returns what failed.
+/// Like [`prove`], but returns the failure.
 pub(super) fn try_to_prove<S: Strategy>(
     name: &str,
     cases: Cases,
@@ -73,7 +73,7 @@ pub(super) fn try_to_prove<S: Strategy>(
     Ok(())
 }
 
-/// One case, always the same for the same seed.
+/// Generates one case deterministically from `seed`.
 pub(super) fn example<S: Strategy>(strategy: &S, seed: u64) -> S::Value {
     let random = random(seed, 0);
     let mut runner = TestRunner::new_with_rng(Config::default(), random);
@@ -87,7 +87,7 @@ fn random(seed: u64, worker: u32) -> TestRng {
     TestRng::from_seed(RngAlgorithm::ChaCha, &bytes)
 }
 
-/// Figures are wanted of long runs, and are not caught with the output of tests.
+/// Prints statistics in long runs, bypassing the test output capture.
 pub(super) fn report(text: &str) {
     if is_long() {
         let _ = writeln!(io::stderr(), "{text}");

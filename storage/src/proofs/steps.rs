@@ -1,14 +1,14 @@
-//! What can happen to a node's logs, and random sequences of it.
+//! The steps of a history, and their generators.
 
 use std::ops::Range;
 
 use proptest::prelude::*;
 use proptest::strategy::Union;
 
-/// Partitions of a world.
+/// Number of partitions in the simulation.
 pub(super) const PARTITIONS: usize = 3;
 
-/// What is appended.
+/// The kind of producer that appends a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Plain,
@@ -30,42 +30,42 @@ pub(super) enum Step {
         committed: bool,
         all: bool,
     },
-    /// The idempotent producer sends its last batch again.
+    /// The idempotent producer retries its last batch.
     Repeat(usize),
-    /// A new leader epoch.
+    /// Starts a new leader epoch.
     Lead(usize),
-    /// Everything that is queued gets to the disk.
+    /// Runs all queued fsyncs.
     Sync,
     Roll(usize),
-    /// To this share of the log, in percent.
+    /// Truncates to this percentage of the log.
     Truncate(usize, i64),
-    /// All logs together.
+    /// Truncates all logs together.
     TruncateAll(i64),
     DeleteRecords(usize, i64),
-    /// Of what is more than this many bytes.
+    /// Applies this `retention.bytes` once.
     Retention(usize, i64),
-    /// The partition's topic is deleted and made again.
+    /// Deletes and recreates the partition's topic.
     Delete(usize),
-    /// Time goes by, and regular work is done.
+    /// Advances the clock by this many milliseconds and runs the periodic work.
     Tick(i64),
-    /// Time goes by, and the cleaner compacts what is due: in compacted worlds only.
+    /// Advances the clock and compacts all due logs. Does nothing unless compaction is enabled.
     Compact(i64),
-    /// The same, and these happen while it is at it.
+    /// Like `Compact`, with steps that run during the compaction.
     CompactBeside(i64, Vec<Beside>),
-    /// Nothing but the comparison that follows every step.
+    /// Runs only the check that follows every step.
     Look,
     Checkpoint,
-    /// The process stops, and starts again.
+    /// Shuts down cleanly and restarts.
     Restart,
-    /// `kill -9`, and a start.
+    /// Restarts after `kill -9`.
     Kill,
 }
 
-/// A step beside a cleaning.
+/// A step that runs during a compaction.
 #[derive(Clone, Debug)]
 pub(super) struct Beside {
-    /// So many operations of the cleaning come first, since it began or since the last such step.
-    /// More of them if there is a lock that it would have to wait for.
+    /// Number of cleaner operations since the start or the previous step. The step is delayed further if it needs a
+    /// lock that the cleaner holds.
     pub(super) after: usize,
     pub(super) step: Step,
 }
@@ -76,7 +76,7 @@ pub(super) struct Weights {
     pub(super) checkpoint: u32,
     pub(super) restart: u32,
     pub(super) cut_log: u32,
-    /// None where a disk fails: what a cut that failed has left is anything between both ends.
+    /// Must be 0 with a failing disk, because a failed truncation can leave the log end anywhere in between.
     pub(super) truncate: u32,
     pub(super) compact: u32,
 }
@@ -119,7 +119,7 @@ fn cut_log() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What can happen while a log is cleaned. A process that stops cleanly ends its cleaners first.
+/// Generates steps to run during a compaction. Clean restarts are excluded, because they stop the cleaner first.
 pub(super) fn beside() -> impl Strategy<Value = Vec<Beside>> {
     let step = prop_oneof![
         6 => append(),
@@ -162,7 +162,7 @@ fn step(weights: Weights) -> impl Strategy<Value = Step> {
     Union::new_weighted(wanted)
 }
 
-/// Histories of up to `max` steps.
+/// Generates histories of up to `max` steps.
 pub(super) fn steps(weights: Weights, max: usize) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step(weights), 1..max)
 }

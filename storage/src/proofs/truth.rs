@@ -1,4 +1,4 @@
-//! What one partition's log must show: a list of batches, and how far it was acknowledged.
+//! The reference model of one log: a list of batches, and the acknowledged offset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ pub(super) const TRANSACTIONAL_PRODUCER: i64 = 6;
 pub(super) struct Batch {
     pub(super) base: i64,
     pub(super) records: i64,
-    /// Of the first record; each of the others is 1 later.
+    /// Timestamp of the first record. Each further record is 1 ms later.
     pub(super) timestamp: i64,
     pub(super) epoch: i32,
     pub(super) all: bool,
     pub(super) what: What,
-    /// As it lies on the disk.
+    /// The batch's bytes on disk.
     pub(super) bytes: Bytes,
-    /// The records that compaction has taken from it, as bits.
+    /// Bit mask of the records that compaction has removed.
     pub(super) gone: u64,
 }
 
@@ -45,7 +45,7 @@ impl Batch {
         matches!(self.what, What::End { .. })
     }
 
-    /// Of a batch of data that has one.
+    /// Returns the producer ID of an idempotent or transactional data batch.
     pub(super) fn producer(&self) -> Option<i64> {
         match self.what {
             What::Data { producer, .. } => Some(producer),
@@ -53,39 +53,39 @@ impl Batch {
         }
     }
 
-    /// The places in it of the records that are left.
+    /// Returns the offset deltas of the remaining records.
     fn left(&self) -> impl Iterator<Item = i64> {
         (0..self.records).filter(|at| self.gone >> at & 1 == 0)
     }
 }
 
-/// One log as it must be.
+/// The expected state of one log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Truth {
     pub(super) start: i64,
     pub(super) end: i64,
-    /// Those before `start` may be gone.
+    /// Batches before `start` may have been deleted.
     pub(super) batches: Vec<Batch>,
-    /// What of them was ever compacted.
+    /// The original contents of the compacted range.
     pub(super) past: Past,
-    /// Everything before it was acknowledged as durable.
+    /// All offsets before this one were acknowledged as durable.
     acked: Arc<AtomicI64>,
-    /// Where the last `acks=all` batch ends that a reader has seen.
+    /// End offset of the last `acks=all` batch that a reader has seen.
     seen: i64,
-    /// It was truncated, and not opened again since: what is decided but not yet durable is then
-    /// taken for stable.
+    /// The log was truncated and not reopened since. Completed transactions then count as stable before they are
+    /// durable.
     was_cut: bool,
-    /// Its append failed, but it may be there after a restart.
+    /// A batch whose append failed, but which may appear after a restart.
     pub(super) maybe: Option<Batch>,
 }
 
 impl Truth {
-    /// Everything before this must survive whatever happens to the power.
+    /// Returns the offset before which all records must survive a power failure.
     pub(super) fn promised(&self) -> i64 {
         self.acked.load(Ordering::Relaxed).max(self.seen)
     }
 
-    /// Asks to be told when everything before `end` is durable.
+    /// Registers a callback that advances `acked` once all offsets before `end` are durable.
     pub(super) fn wait(&self, log: &Arc<Log>, end: i64, epoch: i32) {
         let acked = Arc::clone(&self.acked);
         let told = move |answer: Result<crate::Durable, _>| {
@@ -113,18 +113,18 @@ impl Truth {
         self.written().filter_map(of_batch).last().unwrap_or(0)
     }
 
-    /// All batches as they were written.
+    /// Returns all batches as originally written.
     pub(super) fn written(&self) -> impl Iterator<Item = &Batch> {
         let bound = self.past.bound();
         self.past.batches().chain(self.batches.iter().filter(move |batch| batch.base >= bound))
     }
 
-    /// The first offset of the transaction that is open when everything before `bound` counts.
+    /// Returns the first offset of the open transaction, considering only markers before `bound`.
     pub(super) fn open_transaction(&self, bound: i64) -> Option<i64> {
         self.transactions(bound).1
     }
 
-    /// First and last offset of all aborted transactions, and the first one of the open one.
+    /// Returns the first and last offset of each aborted transaction, and the first offset of the open one.
     pub(super) fn transactions(&self, bound: i64) -> (Vec<(i64, i64)>, Option<i64>) {
         let (mut aborted, mut open) = (Vec::new(), None);
         for batch in self.written() {
@@ -142,12 +142,12 @@ impl Truth {
         (aborted, open)
     }
 
-    /// An offset in the log, or a little beyond its end.
+    /// Returns the offset at `percent` of the log. Above 100 it lies beyond the end.
     pub(super) fn share(&self, percent: i64) -> i64 {
         self.start + (self.end - self.start) * percent / 100
     }
 
-    /// The log was cut at `offset`, which lies in it.
+    /// Applies a truncation to `offset`, which is inside the log.
     pub(super) fn cut(&mut self, offset: i64, first_base: i64) {
         self.past.cut(offset);
         self.batches.retain(|batch| batch.end() <= offset);
@@ -162,21 +162,20 @@ impl Truth {
         self.promise_less(self.end);
     }
 
-    /// What lies at and after `end` is no longer promised: it was asked to go.
+    /// Drops the durability guarantee from `end` on, because a truncation was requested.
     pub(super) fn promise_less(&mut self, end: i64) {
         self.acked.fetch_min(end, Ordering::Relaxed);
         self.seen = self.seen.min(end);
     }
 
-    /// A reader may have read up to here.
+    /// Records that a reader may have read up to `visible`.
     pub(super) fn note_seen(&mut self, visible: i64) {
         let seen = self.batches.iter().rev().find(|batch| batch.all && batch.end() <= visible);
         self.seen = self.seen.max(seen.map_or(0, Batch::end));
     }
 
-    /// The log was opened again: it must hold what lies before `least`, and what was written from
-    /// there on without a gap. Its disk may fail. Returns what became of asking again for what had
-    /// been deleted to be deleted.
+    /// Checks a reopened log and updates the model. The log must be a prefix of the written batches that reaches at
+    /// least `min_end`. Returns the result of deleting any records that reappeared before the log start offset.
     pub(super) fn reopened(
         &mut self,
         log: &Arc<Log>,
@@ -217,7 +216,7 @@ impl Truth {
             }
             deleted = log.delete_records_before(old_start).map(|_| ());
         }
-        // What was lost before the log's start was lost with all that was known of producers.
+        // If the log was reset to its start offset, the producer state was lost with the earlier records.
         let is_begun_anew = start == end && log.segment_offsets() == [end] && end > least;
         if is_begun_anew && log.active_producers().is_empty() {
             self.batches.clear();
@@ -229,7 +228,7 @@ impl Truth {
         deleted
     }
 
-    /// What had been deleted may be there again, or a part of it, but nothing else.
+    /// Asserts that only previously deleted batches have reappeared.
     fn check_deleted(&self, log: &Log, start: i64) {
         let mut found = read(log, start, log.high_watermark());
         for batch in self.batches.iter().filter(|batch| batch.end() > start) {
@@ -242,7 +241,7 @@ impl Truth {
         assert!(found.is_empty(), "{} bytes were never written", found.len());
     }
 
-    /// The log must show this.
+    /// Asserts that the log matches the model.
     pub(super) fn check(&self, log: &Log) {
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (self.start, self.end));
         let durable = log.durable_end();
@@ -263,7 +262,7 @@ impl Truth {
         self.check_transactions(log, visible);
     }
 
-    /// While the disk fails: what can be read is right.
+    /// Asserts that reads that succeed on a failing disk return the right bytes.
     pub(super) fn check_what_can_be_read(&mut self, log: &Log) {
         if self.past.is_unfinished {
             self.take_over_what_can_be_read(log);
@@ -280,13 +279,13 @@ impl Truth {
         }
     }
 
-    /// Whether readers of the whole log get what was written, wherever it begins.
+    /// Returns whether reading the whole log returns the written bytes, regardless of its start offset.
     pub(super) fn is_what_readers_get(&self, log: &Log) -> bool {
         let (start, visible) = (log.log_start_offset(), log.high_watermark());
         read(log, start, visible) == self.bytes(start, visible)
     }
 
-    /// Whether readers get every record at its offset, whatever the leader epochs.
+    /// Returns whether every record is at its offset, ignoring leader epochs.
     pub(super) fn is_right_but_for_epochs(&self, log: &Log) -> bool {
         let without_epochs = |bytes: Bytes| -> Vec<Bytes> {
             let batches = split_batches(bytes).map(|batch| batch.unwrap());
@@ -328,7 +327,7 @@ impl Truth {
         }
     }
 
-    /// What began before the log's start may be forgotten, or not.
+    /// Transactions that began before the log start offset are optional.
     fn check_transactions(&self, log: &Log, visible: i64) {
         let (aborted, open) = self.transactions(visible);
         if !self.was_cut && open.is_none_or(|first| first >= self.start) {
@@ -337,7 +336,7 @@ impl Truth {
         }
         let found = log.aborted_transactions(self.start, log.last_stable_offset()).unwrap();
         let found: Vec<_> = found.iter().map(|txn| (txn.first_offset, txn.last_offset)).collect();
-        // When compaction has taken all its records it may be forgotten, or not yet.
+        // A transaction whose records were all compacted away is optional too.
         let is_there = |offsets: Range<i64>| {
             let mut batches = self.batches.iter().filter(|batch| offsets.contains(&batch.base));
             batches.any(|batch| {
@@ -358,7 +357,7 @@ impl Truth {
     }
 }
 
-/// Everything that a reader gets from `offset` on.
+/// Reads all batches from `offset` up to `bound`.
 pub(super) fn read(log: &Log, offset: i64, bound: i64) -> Bytes {
     log.read(offset, usize::MAX, bound, true).unwrap().to_bytes().unwrap()
 }

@@ -1,4 +1,4 @@
-//! A node with several partitions, to which steps happen.
+//! A simulated node with several partitions, to which steps are applied.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -30,11 +30,11 @@ pub(super) struct World {
     pub(super) partitions: Vec<Partition>,
     pub(super) now_ms: i64,
     topics: u8,
-    /// No process runs: the power went while one was started.
+    /// No process is running, because the power failed during startup.
     is_down: bool,
-    /// The time by which a cleaner goes that is at work.
+    /// The cleaner's clock while a compaction is in progress.
     pub(super) cleaning_ms: Option<i64>,
-    /// The log directory whose disk may fail: a step there that does is no wonder.
+    /// The log directory whose disk may fail, so that errors there are expected.
     pub(super) failing: Option<&'static str>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct World {
 pub(super) struct Partition {
     pub(super) name: TopicPartition,
     topic_id: Uuid,
-    /// Its log directory.
+    /// ID of its log directory.
     directory_id: Uuid,
     epoch: i32,
     pub(super) log: Arc<Log>,
@@ -54,7 +54,7 @@ impl World {
         Self::with(&["/a"], &|fs| fs, Power::default())
     }
 
-    /// With these log directories, a layer over the disks, and this power for the first process.
+    /// Creates a world with these log directories, a file system layer, and the first process's power switch.
     pub(super) fn with(dirs: &'static [&'static str], layer: Layer<'_>, power: Power) -> Self {
         Self::of(Machine::new(dirs, layer), power)
     }
@@ -80,7 +80,7 @@ impl World {
             let partition = Partition { name, topic_id, directory_id, epoch: 0, log, truth };
             world.partitions.push(partition);
         }
-        // The first start of all is not the history's.
+        // The initial startup is not part of the history.
         assert!(world.process.manager.close(BROKER_EPOCH));
         world.start(power, Least::All);
         world
@@ -95,7 +95,7 @@ impl World {
         &self.process.power
     }
 
-    /// Does a step and compares all that it concerns with the truth.
+    /// Applies a step and compares all logs with their models.
     pub(super) fn run(&mut self, step: &Step) {
         if self.is_down || self.power().is_off() {
             return;
@@ -110,7 +110,7 @@ impl World {
             Step::Repeat(partition) => self.repeat(partition),
             Step::Lead(partition) => self.lead(partition),
             Step::Sync => self.sync(),
-            // Of what an earlier process has left, no step is one of this process.
+            // Skip logs that belong to an earlier process.
             Step::Roll(at) | Step::DeleteRecords(at, _) | Step::Retention(at, _)
                 if !self.is_served(at) => {}
             Step::Roll(partition) => {
@@ -136,7 +136,7 @@ impl World {
         self.check();
     }
 
-    /// Compares every partition with the truth that can be.
+    /// Compares every available log with its model.
     pub(super) fn check(&mut self) {
         let is_off = self.is_down || self.power().is_off();
         let power = self.power().clone();
@@ -149,7 +149,7 @@ impl World {
             if failing.is_some_and(|dir| log.dir().path() == Path::new(dir)) {
                 truth.check_what_can_be_read(log);
             } else if let Some(cleaning_ms) = self.cleaning_ms {
-                // A reader may have to sync what it closes: the power does not go at that.
+                // A read may fsync a file in order to close it. That must not trigger the power failure.
                 power.change_work();
                 truth.check_beside_cleaner(log, cleaning_ms);
                 power.change_work();
@@ -159,14 +159,14 @@ impl World {
         }
     }
 
-    /// Whether an error of this partition is right.
+    /// Returns whether an error is expected for this partition.
     pub(super) fn may_fail(&self, partition: usize) -> bool {
         let dir = self.partitions[partition].log.dir().path();
         self.power().is_off() || self.failing.is_some_and(|failing| dir == Path::new(failing))
     }
 
-    /// Whether the process has this log. While a disk or the power fails it may not have opened it:
-    /// what is left then is the log of an earlier process, which still knows duplicates.
+    /// Returns whether the current process has opened this log. After a disk or power failure the handle may belong to
+    /// an earlier process, which would still detect duplicates.
     fn is_served(&self, at: usize) -> bool {
         let Partition { name, log, .. } = &self.partitions[at];
         let is_served =
@@ -175,7 +175,7 @@ impl World {
         is_served
     }
 
-    /// The value, if there is one. An error is only right while a disk or the power fails.
+    /// Returns the value, or `None` for an error that a disk or power failure explains. Panics on other errors.
     fn tolerate<T, E: Display>(&self, partition: usize, result: Result<T, E>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
@@ -272,23 +272,23 @@ impl World {
         partition.log.become_leader(partition.epoch);
     }
 
-    /// Does everything that is queued.
+    /// Runs all queued fsyncs.
     pub(super) fn sync(&self) {
         for partition in &self.partitions {
             partition.log.sync_queue().run_pending();
         }
     }
 
-    /// As followers of another leader for a moment.
+    /// Truncates the logs while they briefly act as followers.
     fn truncate(&mut self, partitions: Range<usize>, percent: i64) {
         let mut cuts = Vec::new();
         for at in partitions.filter(|at| self.is_served(*at)) {
             let Partition { log, truth, epoch, .. } = &self.partitions[at];
-            // A log's start is committed, like all before it.
+            // The log start offset is committed, so never truncate below it.
             let mut bases = truth.batches.iter().map(|batch| batch.base);
             let first = bases.find(|base| *base >= truth.start).unwrap_or(truth.end);
             let offset = truth.share(percent).max(first);
-            // What a cleaner goes by is on all replicas: nobody truncates it.
+            // Data that the cleaner has relied on is on all replicas and is never truncated.
             if offset >= truth.past.known() {
                 log.become_follower(*epoch);
                 let log = Arc::clone(log);
@@ -377,20 +377,20 @@ impl World {
         self.start(self.power().of_next_process(), Least::All);
     }
 
-    /// The disks work again.
+    /// Removes all injected faults.
     pub(super) fn heal(&mut self) {
         self.machine.faulty.heal();
         self.failing = None;
     }
 
-    /// A topic that could not be made again on a full disk is made now.
+    /// Creates the logs that could not be recreated while the disk was full.
     pub(super) fn make_what_is_missing(&mut self) {
         for at in 0..PARTITIONS {
             self.partitions[at].log = self.log_in_place(at).unwrap();
         }
     }
 
-    /// Stops cleanly and does not start again.
+    /// Shuts down cleanly without restarting.
     pub(super) fn stop(&self) {
         assert!(self.process.manager.close(BROKER_EPOCH));
     }
@@ -400,14 +400,14 @@ impl World {
         self.start(self.power().of_next_process(), Least::All);
     }
 
-    /// The power goes, and comes back.
+    /// Simulates a power failure and restarts.
     pub(super) fn cut_power(&mut self, kind: PowerCut, seed: u64) {
         self.power().turn_off();
         self.machine.mem.cut_power(kind, seed);
         self.start(Power::default(), Least::Promised);
     }
 
-    /// Starts a process on what the last one has left; every log must open.
+    /// Starts a new process on the same disks. Every log must open.
     pub(super) fn start(&mut self, power: Power, least: Least) {
         let (process, report) = match self.machine.start(power.clone(), self.now_ms) {
             Ok(started) => started,
@@ -432,7 +432,7 @@ impl World {
             let lost = self.process.manager.check_not_lost(name, placement);
             let log = match lost.and_then(|()| self.log_in_place(at)) {
                 Err(CreateLogError::InconsistentTopicId { .. }) => {
-                    // Its topic was deleted, which the disk had not done yet.
+                    // The topic was deleted, but the deletion had not reached the disk.
                     let set_aside = self.process.manager.set_aside(name);
                     self.tolerate(at, set_aside);
                     self.log_in_place(at)
@@ -452,7 +452,7 @@ impl World {
         }
     }
 
-    /// The log of a partition in the directory that was chosen for it once.
+    /// Returns the partition's log in its assigned directory.
     fn log_in_place(&self, at: usize) -> Result<Arc<Log>, CreateLogError> {
         let Partition { name, topic_id, directory_id, epoch, .. } = &self.partitions[at];
         let log = self.log_of(name, *topic_id, Placement::In(*directory_id))?;
@@ -468,7 +468,7 @@ impl World {
         self.process.manager.get_or_create(name, topic_id, self.machine.log_config(), placement)
     }
 
-    /// In compacted logs some records are tombstones.
+    /// Builds a batch. With compaction enabled, some records are tombstones.
     fn batch(&self, what: What, records: usize, timestamp: i64) -> ValidatedBatch {
         let mut builder = BatchBuilder::new();
         if let What::Data { producer, sequence } = what {
@@ -491,7 +491,7 @@ impl World {
         self.run(&Step::Append { partition, kind, records: 1, all: true, timestamp });
     }
 
-    /// Every partition takes a batch, and keeps it over a clean stop.
+    /// Asserts that every partition accepts a batch and keeps it across a clean restart.
     pub(super) fn must_go_on(&mut self) {
         (0..PARTITIONS).for_each(|partition| self.must_append(partition));
         self.run(&Step::Sync);
@@ -502,11 +502,11 @@ impl World {
     }
 }
 
-/// What a log must still hold after a start.
+/// The records that must survive a restart.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Least {
     /// Everything that was written.
     All,
-    /// What was acknowledged, or seen by a reader who was to see it only when it was durable.
+    /// Acknowledged records, and `acks=all` records that a reader has seen.
     Promised,
 }

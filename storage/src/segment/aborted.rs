@@ -1,11 +1,9 @@
-//! The transactions that were aborted by a marker in a segment.
+//! The aborted transactions whose markers are in a segment.
 //!
-//! Nothing is read before it is asked for, so that logs without transactions pay nothing. The
-//! entries of the active segment are in memory and written out with the other indexes; those of a
-//! sealed one stay in their file.
+//! The transaction index is loaded lazily, so logs without transactions pay nothing. The active segment keeps its
+//! entries in memory and writes them with the other indexes. A sealed segment reads them from the file.
 //!
-//! State, per segment: not looked at yet, stale (must be made from the log, which takes what is
-//! known of the producers, so the log does it), or known.
+//! An index is unloaded, stale or loaded. The log rebuilds a stale index, because that needs the producer state.
 
 use std::io;
 use std::sync::Arc;
@@ -16,12 +14,12 @@ use crate::fs::{File, Fs};
 use crate::segment::index::Index;
 use crate::segment::index::txn::AbortedTxn;
 
-/// What is known of a segment's aborted transactions.
+/// The state of a segment's transaction index.
 #[derive(Debug)]
 pub(crate) enum Aborted {
-    /// Whatever is on the disk is right, as far as its own bytes tell.
+    /// Not loaded yet. The file is trusted if it passes validation.
     OnDisk,
-    /// What is on the disk, if anything, is not to be believed.
+    /// The file, if any, cannot be trusted.
     Stale,
     Known(Index<AbortedTxn>),
 }
@@ -30,7 +28,7 @@ impl Aborted {
     pub(crate) const NONE: Self = Self::Known(Index::EMPTY);
 }
 
-/// What a segment says to a reader of a range.
+/// The aborted transactions that a segment has for an offset range.
 #[derive(Debug, Default)]
 pub(crate) struct Collected {
     pub(crate) aborted: Vec<AbortedTxn>,
@@ -39,14 +37,15 @@ pub(crate) struct Collected {
 }
 
 impl Segment {
-    /// Whether the log has to make the index anew before it is used.
+    /// Returns whether the log must rebuild the transaction index before using it.
     pub(crate) fn is_aborted_stale(&self) -> bool {
         matches!(*self.aborted.read(), Aborted::Stale)
     }
 
-    /// Sees to it that the index is known. `rebuild` makes it from the log where the file is of no
-    /// use; a missing file means that nothing was aborted, unless the other indexes are missing as
-    /// well, or the time index, which is written last, has nothing in it.
+    /// Loads the transaction index, or calls `rebuild` if the file is unusable.
+    ///
+    /// A missing file means that no transaction was aborted, unless the other indexes are missing too or the time
+    /// index, which is written last, is empty.
     pub(crate) fn know_aborted(
         &self,
         fs: &dyn Fs,
@@ -68,7 +67,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The index in the file, if it is to be believed.
+    /// Reads the index file. Returns `None` if it cannot be trusted.
     fn read_aborted(&self, fs: &dyn Fs) -> Result<Option<Index<AbortedTxn>>, SegmentError> {
         if self.size() == 0 {
             return Ok(Some(Index::EMPTY));
@@ -105,8 +104,7 @@ impl Segment {
         Ok(Some(index))
     }
 
-    /// Brings the entries into memory before the file loses its name. What is stale is made from
-    /// the `.log` file.
+    /// Loads the entries into memory before the file is renamed. A stale index is rebuilt from the `.log` file later.
     pub(super) fn pin_aborted(&self, fs: &dyn Fs) -> Result<(), SegmentError> {
         let mut aborted = self.aborted.write();
         if let Aborted::OnDisk = *aborted {
@@ -118,26 +116,26 @@ impl Segment {
         Ok(())
     }
 
-    /// Forgets what was known: the batches were walked, and hold control batches or do not.
+    /// Resets the index after a scan of the batches. It is stale if there were control batches, and otherwise empty.
     pub(crate) fn reset_aborted(&self, has_control_batches: bool) {
         let state = if has_control_batches { Aborted::Stale } else { Aborted::NONE };
         *self.aborted.write() = state;
     }
 
-    /// Brings the entries into memory, so that one can be added. The index must be known.
+    /// Moves the entries into memory, so that one can be added. The index must be loaded.
     pub(crate) fn hold_aborted(&self) -> io::Result<()> {
         self.cut_aborted(i64::MAX)
     }
 
-    /// Adds a transaction whose marker was just written, after [`Segment::hold_aborted`].
+    /// Adds a transaction whose marker was just written. Call [`Segment::make_aborted_writable`] first.
     pub(crate) fn push_aborted(&self, txn: AbortedTxn) {
         if let Aborted::Known(index) = &mut *self.aborted.write() {
             index.push(txn);
         }
     }
 
-    /// Forgets the transactions whose markers were cut off. The index must be known; it is in
-    /// memory afterwards, since the segment is written again.
+    /// Removes the transactions whose markers are at or after `end_offset`. The index must be loaded. It moves into
+    /// memory, because the segment becomes active again.
     pub(crate) fn cut_aborted(&self, end_offset: i64) -> io::Result<()> {
         if let Aborted::Known(index) = &mut *self.aborted.write() {
             if let Index::Disk { .. } = index {
@@ -148,8 +146,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The aborted transactions that have offsets in `from..to`, as far as this segment knows.
-    /// The index must be known.
+    /// Returns this segment's aborted transactions that overlap `from..to`. The index must be loaded.
     pub(crate) fn collect_aborted(&self, from: i64, to: i64) -> io::Result<Collected> {
         let aborted = self.aborted.read();
         let Aborted::Known(index) = &*aborted else { return Ok(Collected::default()) };
@@ -167,12 +164,12 @@ impl Segment {
         Ok(collected)
     }
 
-    /// Whether there is any, or it is not known.
+    /// Returns `false` only if the index is loaded and empty.
     pub(super) fn may_have_aborted(&self) -> bool {
         !matches!(&*self.aborted.read(), Aborted::Known(index) if index.len() == 0)
     }
 
-    /// Entries held in memory, for rolling.
+    /// Returns the number of entries of a loaded index, for the roll decision.
     pub(super) fn aborted_len(&self) -> usize {
         match &*self.aborted.read() {
             Aborted::Known(index) => index.len(),
@@ -180,7 +177,7 @@ impl Segment {
         }
     }
 
-    /// Writes the entries out, if there are any in memory. The file is not synced.
+    /// Writes the in-memory entries, if any, without an fsync.
     pub(super) fn write_aborted(&self, fs: &dyn Fs) -> io::Result<Option<Arc<dyn File>>> {
         match &*self.aborted.read() {
             Aborted::Known(index) if index.len() > 0 => {
@@ -190,16 +187,18 @@ impl Segment {
         }
     }
 
-    /// Reads them from `file` from now on.
+    /// Drops the in-memory entries and reads them from `file` from now on.
     pub(super) fn seal_aborted(&self, file: Arc<dyn File>) {
         if let Aborted::Known(index) = &mut *self.aborted.write() {
             index.seal(file);
         }
     }
 
-    /// The offset of an index entry at or behind a position: all batches that begin before the
-    /// position begin before that offset. None behind the last entry. Kafka's search passes over
-    /// the first entry if that has just the position, so the first is passed over here too.
+    /// Returns an upper bound for the base offsets of the batches that start before `position`, or `None` if `position`
+    /// is after the last index entry.
+    ///
+    /// The bound is the offset of the first entry at or after `position`. As in Kafka, an exact match with the index's
+    /// first entry is skipped.
     pub(crate) fn offset_bound(
         &self,
         fs: &dyn Fs,

@@ -1,8 +1,8 @@
-//! A segment in the making: compaction writes it beside the segments that it will replace, under
-//! names that end in `.cleaned`, which a start throws away.
+//! The output segment of compaction. It is written next to the segments that it replaces, with the suffix `.cleaned`.
+//! Startup deletes such files.
 //!
-//! One that is made of a single segment is not written as long as it is the same: a cleaning costs
-//! writes where something changes, and a segment of which everything stays is left where it is.
+//! If the source is a single segment, nothing is written until the output differs from it. A segment that loses no
+//! record is thus not rewritten.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -19,35 +19,34 @@ use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::segment::index::IndexEntry;
 use crate::segment::index::txn::AbortedTxn;
 
-/// As often the disk is asked to begin: others who sync must not wait for a whole segment, nor the
-/// cleaner at its end.
+/// Write-back is started after this many bytes, so that neither other fsyncs nor the cleaner's final one wait for a
+/// whole segment.
 const WRITE_OUT_BYTES: u64 = 8 << 20;
 
-/// The files of a cleaned segment, all but its place in the log. `pending` is written when it has
-/// grown large, by [`CleanedSegment::write`].
+/// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
 #[derive(Debug)]
 pub(crate) struct CleanedSegment {
     base_offset: i64,
     next_offset: i64,
     dir: Arc<Path>,
-    /// Not there as long as all that was noted is how the original begins.
+    /// `None` while the output is still a prefix of the original.
     file: Option<Arc<dyn File>>,
-    /// Bytes of the segment that this one is made of, if it is a single one.
+    /// Size of the source segment, if there is only one.
     original_bytes: Option<u64>,
     written: u64,
-    /// Up to where the disk was asked to begin.
+    /// Position up to which write-back was started.
     written_out: u64,
     noted: u64,
     indexes: Indexes,
     index_interval_bytes: u64,
-    /// The transaction index, in its bytes.
+    /// The encoded transaction index.
     transactions: Vec<u8>,
     /// Batches that are not in the file yet.
     pub(crate) pending: Vec<u8>,
 }
 
 impl CleanedSegment {
-    /// Nothing so far. `original` is the segment that it will be made of, if that is a single one.
+    /// Creates an empty segment. `original` is the source segment, if there is only one.
     pub(crate) fn new(
         dir: Arc<Path>,
         base_offset: i64,
@@ -70,24 +69,24 @@ impl CleanedSegment {
         }
     }
 
-    /// Whether all of the original was noted, and nothing else.
+    /// Returns whether the output is identical to the original.
     pub(crate) fn is_the_original(&self) -> bool {
         self.file.is_none() && self.original_bytes == Some(self.noted)
     }
 
-    /// Takes a batch of the original over as it is.
+    /// Adds a batch of the original unchanged.
     pub(crate) fn keep(&mut self, bytes: &[u8]) {
         if self.file.is_some() {
             self.pending.extend_from_slice(bytes);
         }
     }
 
-    /// Whether there is a file already: what is not the same must be written.
+    /// Returns whether the output file exists. It must exist before any changed batch is added.
     pub(crate) fn is_begun(&self) -> bool {
         self.file.is_some()
     }
 
-    /// Makes the `.log.cleaned` file, empty.
+    /// Creates an empty `.log.cleaned` file.
     pub(crate) fn begin(&mut self, fs: &dyn Fs) -> io::Result<()> {
         let path = self.path(LOG_SUFFIX, CLEANED_SUFFIX);
         let file = fs.open(&path, OpenMode::Create)?;
@@ -96,8 +95,8 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Bytes that were noted, and are neither written nor pending: after the beginning those of the
-    /// original, from [`CleanedSegment::written`] on.
+    /// Returns the number of bytes that are indexed but not written. Right after `create_file`, they must be copied
+    /// from the original, starting at [`CleanedSegment::written`].
     pub(crate) fn behind(&self) -> u64 {
         self.noted - self.written
     }
@@ -106,7 +105,7 @@ impl CleanedSegment {
         self.written
     }
 
-    /// Writes what comes next: of the original, as long as something is behind.
+    /// Appends bytes to the file. The unchanged prefix of the original must come first.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let file = Arc::clone(self.file()?);
         write_all_at(&*file, &mut [IoSlice::new(bytes)], self.written)?;
@@ -129,7 +128,7 @@ impl CleanedSegment {
         self.base_offset
     }
 
-    /// Offset after the last batch; the base offset if there is none.
+    /// Returns the offset after the last batch, or the base offset if the segment is empty.
     pub(crate) fn next_offset(&self) -> i64 {
         self.next_offset
     }
@@ -138,8 +137,7 @@ impl CleanedSegment {
         self.noted
     }
 
-    /// Takes a batch that was put behind the others in `pending` over into the indexes. False if
-    /// its offsets lie too far from the base offset.
+    /// Indexes the batch that was last added. Returns `false` if its offsets are too far from the base offset.
     pub(crate) fn note(&mut self, header: &BatchHeader) -> bool {
         let facts = BatchFacts::from(header);
         if relative(self.base_offset, facts.last_offset).is_none() {
@@ -157,7 +155,7 @@ impl CleanedSegment {
         entry.encode(&mut self.transactions);
     }
 
-    /// Writes what is pending.
+    /// Writes the pending batches.
     pub(crate) fn write(&mut self) -> io::Result<()> {
         let mut pending = std::mem::take(&mut self.pending);
         let written = self.append(&pending);
@@ -166,7 +164,7 @@ impl CleanedSegment {
         written
     }
 
-    /// Writes the rest and the indexes, and makes the bytes of all files durable; not their names.
+    /// Writes the remaining batches and the indexes, and fsyncs all files but not the directory.
     pub(crate) fn finish(&mut self, fs: &dyn Fs) -> io::Result<()> {
         self.write()?;
         assert_eq!(self.written, self.noted, "every written batch must be indexed");
@@ -188,7 +186,7 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// The suffixes of the files that [`CleanedSegment::finish`] has made.
+    /// Returns the suffixes of the files that [`CleanedSegment::finish`] created.
     pub(crate) fn suffixes(&self) -> impl Iterator<Item = &'static str> {
         let has_transactions = !self.transactions.is_empty();
         SEGMENT_SUFFIXES
@@ -196,12 +194,12 @@ impl CleanedSegment {
             .filter(move |suffix| *suffix != TXN_INDEX_SUFFIX || has_transactions)
     }
 
-    /// The path that one of the files gets in the end, with `added` behind it.
+    /// Returns the final path of the file with `suffix`, followed by `extra_suffix`.
     pub(crate) fn path(&self, suffix: &str, added: &str) -> PathBuf {
         suffixed(&names::path(&self.dir, self.base_offset, suffix), added)
     }
 
-    /// Removes the files, under whichever of the names that `added` can be.
+    /// Removes the segment's files with any of these extra suffixes.
     pub(crate) fn remove(&self, fs: &dyn Fs, added: &[&str]) -> io::Result<()> {
         for suffix in SEGMENT_SUFFIXES {
             for added in added {
@@ -215,7 +213,7 @@ impl CleanedSegment {
     }
 }
 
-/// A path with something behind its name.
+/// Appends a suffix to a path's file name.
 pub(crate) fn suffixed(path: &Path, added: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     path.push(added);

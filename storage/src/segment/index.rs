@@ -1,10 +1,9 @@
-//! Sparse indexes of a segment: fixed-size entries in rising order, in Kafka's bytes.
+//! Sparse indexes of a segment: fixed-size entries in ascending order, in Kafka's format.
 //!
-//! The index of the active segment is kept in memory and written out when the segment is rolled or
-//! the log is closed. That of a sealed segment stays in its file and is searched with `pread`: no
-//! mmap, so neither its limits nor its SIGBUS.
+//! The active segment's index is in memory, and is written when the segment rolls or the log closes. A sealed segment's
+//! index is searched with `pread`, which avoids mmap's map count limit and SIGBUS.
 //!
-//! Invariant: entries rise strictly; whoever pushes sees to it, and `open` checks the last one.
+//! Invariant: entries are strictly ascending. Callers of `push` ensure that, and the last entry is checked on load.
 
 pub(crate) mod offset;
 pub(crate) mod time;
@@ -16,32 +15,32 @@ use std::sync::Arc;
 
 use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
 
-/// One entry: fixed size, big-endian.
+/// A fixed-size, big-endian index entry.
 pub(crate) trait IndexEntry: Copy {
     const BYTES: usize;
 
-    /// `bytes` has exactly `BYTES` bytes; shorter input gives zeros.
+    /// Decodes `BYTES` bytes. Missing fields decode as zero.
     fn decode(bytes: &[u8]) -> Self;
     fn encode(&self, out: &mut Vec<u8>);
 }
 
-/// The largest entry in bytes, for buffers on the stack.
+/// Size of the largest entry, for stack buffers.
 const ENTRY_BYTES_MAX: usize = 34;
 
 /// The entries of one index.
 #[derive(Debug)]
 pub(crate) enum Index<E> {
-    /// Of the active segment.
+    /// The index of the active segment.
     Memory(Vec<E>),
-    /// Of a sealed one.
+    /// The index of a sealed segment.
     Disk { file: Arc<dyn File>, entries: usize },
 }
 
 impl<E: IndexEntry> Index<E> {
     pub(crate) const EMPTY: Self = Self::Memory(Vec::new());
 
-    /// The index of a sealed segment. `InvalidData` when the size of its file is not a multiple of
-    /// the entry size.
+    /// Opens the index of a sealed segment. Fails with `InvalidData` if the file size is not a multiple of the entry
+    /// size.
     pub(crate) fn open(file: Arc<dyn File>, path: &Path) -> io::Result<Self> {
         let len = file.len()?;
         if len % E::BYTES as u64 != 0 {
@@ -56,7 +55,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(Self::Disk { file, entries })
     }
 
-    /// A copy in memory: the segment becomes active.
+    /// Returns an in-memory copy, for a segment that becomes active.
     pub(crate) fn to_memory(&self) -> io::Result<Self> {
         match self {
             Self::Memory(entries) => Ok(Self::Memory(entries.clone())),
@@ -68,8 +67,8 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// Writes the entries to their file, replacing what it had, and goes on from there. The file
-    /// is not synced.
+    /// Overwrites the file with the in-memory entries, without an fsync. Returns `None` if the index is already on
+    /// disk.
     pub(crate) fn write_out(&self, fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         let Self::Memory(entries) = self else { return Ok(None) };
         let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
@@ -81,8 +80,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(Some(file))
     }
 
-    /// Gives up the copy in memory after [`Index::write_out`] has put it into its file, which
-    /// `file` reads.
+    /// Drops the in-memory entries after [`Index::write_out`], and reads them from `file` from now on.
     pub(crate) fn seal(&mut self, file: Arc<dyn File>) {
         if let Self::Memory(entries) = self {
             let entries = entries.len();
@@ -125,8 +123,8 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// The number of entries at the front that `holds` is true for. It must be true for all
-    /// entries up to some place and false after it.
+    /// Returns the number of leading entries that satisfy `predicate`. As with `slice::partition_point`, no later entry
+    /// may satisfy it.
     pub(crate) fn partition_point(&self, holds: impl Fn(&E) -> bool) -> io::Result<usize> {
         if let Self::Memory(entries) = self {
             return Ok(entries.partition_point(holds));
@@ -142,7 +140,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(low)
     }
 
-    /// The last entry that `holds` is true for, under the condition of [`Index::partition_point`].
+    /// Returns the last entry that satisfies `predicate`, with the precondition of [`Index::partition_point`].
     pub(crate) fn last_where(&self, holds: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         match self.partition_point(holds)?.checked_sub(1) {
             Some(at) => self.get(at),
@@ -150,7 +148,7 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// Keeps the entries at the front that `holds` is true for. Only in memory.
+    /// Keeps the leading entries that satisfy `predicate`. The index must be in memory.
     pub(crate) fn retain_front(&mut self, holds: impl Fn(&E) -> bool) {
         debug_assert!(matches!(self, Self::Memory(_)), "a sealed index is not truncated");
         if let Self::Memory(entries) = self {

@@ -1,5 +1,4 @@
-//! The offset index and the time index of a segment: what goes into them, when they are read from their
-//! files and when written, and what is believed of them.
+//! The offset index and time index of a segment: updating, loading, validating and writing them.
 
 use std::io;
 use std::sync::Arc;
@@ -15,19 +14,19 @@ use super::{BatchFacts, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, re
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::{File, Fs, OpenMode, remove_if_there};
 
-/// More bytes than this without an entry at the end of a segment mean that its index is not whole.
+/// If more trailing bytes of a segment are unindexed, its index is considered incomplete.
 const UNINDEXED_BYTES_MAX: u64 = 4 << 20;
 
-/// The indexes and what goes into their next entries.
+/// The offset and time indexes, with the state for their next entries.
 #[derive(Debug)]
 pub(crate) struct Indexes {
-    /// False for a segment that was found on the disk and not asked for yet.
+    /// `false` for an existing segment whose indexes have not been needed yet.
     pub(super) loaded: bool,
     pub(crate) offsets: Index<OffsetEntry>,
     pub(crate) times: Index<TimeEntry>,
     pub(super) bytes_since_entry: u64,
     pub(crate) max_timestamp: TimestampOffset,
-    /// Largest timestamp of the first batch: rolling by time counts from it.
+    /// Largest timestamp of the first batch, from which time-based rolling is measured.
     pub(super) first_timestamp: Option<i64>,
 }
 
@@ -43,7 +42,7 @@ impl Indexes {
         }
     }
 
-    /// Takes a batch at `position` over into the indexes, as Kafka does.
+    /// Updates the indexes for a batch at `position`, as Kafka does.
     pub(super) fn note(
         &mut self,
         base_offset: i64,
@@ -85,22 +84,22 @@ impl Indexes {
 }
 
 impl Segment {
-    /// Whether the next append must go to a new segment because an index has no room.
+    /// Returns whether an index is full, so that the next append must roll the segment.
     pub(crate) fn is_index_full(&self, index_bytes: i32) -> bool {
         let bytes = usize::try_from(index_bytes).unwrap_or(0);
         let indexes = self.indexes.read();
         indexes.offsets.len() >= (bytes / OffsetEntry::BYTES).max(1)
             || indexes.times.len() >= (bytes / TimeEntry::BYTES).max(1)
-            // Kafka's has no limit; here it bounds the memory that aborted transactions take.
+            // Kafka's transaction index is unbounded. This limit bounds its memory use.
             || self.aborted_len() >= (bytes / AbortedTxn::BYTES).max(1)
     }
 
-    /// Largest timestamp of the first batch, once there is one.
+    /// Returns the largest timestamp of the first batch, if it is cached.
     pub(crate) fn first_timestamp(&self) -> Option<i64> {
         self.indexes.read().first_timestamp
     }
 
-    /// The same of a segment that may never have been asked for. None if it is empty.
+    /// Returns the largest timestamp of the first batch, reading it if necessary. `None` if the segment is empty.
     pub(crate) fn first_batch_timestamp(&self, fs: &dyn Fs) -> Result<Option<i64>, SegmentError> {
         if let Some(known) = self.first_timestamp() {
             return Ok(Some(known));
@@ -109,13 +108,12 @@ impl Segment {
         Ok(first.map(|batch| batch.header.max_timestamp))
     }
 
-    /// The largest timestamp and the last offset of the batch that holds it; -1 when no record
-    /// has one.
+    /// Returns the largest timestamp and the last offset of its batch. The timestamp is -1 if no record has one.
     pub(crate) fn max_timestamp(&self, fs: &dyn Fs) -> Result<TimestampOffset, SegmentError> {
         Ok(self.indexes(fs)?.max_timestamp)
     }
 
-    /// What retention by time goes by: the largest timestamp, or else the time of the last write.
+    /// Returns the timestamp for time-based retention: the largest timestamp, or else the file's modification time.
     pub(crate) fn largest_timestamp(&self, fs: &dyn Fs) -> Result<i64, SegmentError> {
         let timestamp = self.max_timestamp(fs)?.timestamp;
         if timestamp >= 0 {
@@ -125,7 +123,7 @@ impl Segment {
         Ok(metadata.map_err(|error| self.io_error(error))?.modified_ms)
     }
 
-    /// The indexes, read from the disk now if they were not; rebuilt if they are of no use.
+    /// Returns the indexes, loading them on first use and rebuilding them if they are invalid.
     pub(crate) fn indexes(
         &self,
         fs: &dyn Fs,
@@ -170,13 +168,13 @@ impl Segment {
         Index::open(self.kept(suffix), &self.path(suffix))
     }
 
-    /// A file that opens itself when it is read.
+    /// Returns a file that is opened on demand.
     pub(super) fn kept(&self, suffix: &'static str) -> Arc<dyn File> {
         Arc::new(KeptFile::new(&self.files, suffix))
     }
 
-    /// Whether the last entries fit the batches behind them. They do not if the files are older
-    /// than the segment's last bytes: a crash came between a clean stop and the next roll.
+    /// Checks the last entries against the batches after them. They mismatch if the index files are older than the
+    /// segment, after a crash between a clean shutdown and the next roll.
     fn check_indexes(&self, fs: &dyn Fs, indexes: &Indexes) -> Result<(), String> {
         let last = indexes.offsets.last().map_err(|error| error.to_string())?;
         let start = last.map_or(0, |last| u64::from(last.position));
@@ -215,9 +213,9 @@ impl Segment {
         *self.indexes.write() = indexes;
     }
 
-    /// Ends the indexes and writes them out; from now on they are read from their files. Called
-    /// when the segment has got its last batch. The files are not synced; they are returned for
-    /// it. None if they are on the disk already, or nothing was ever written.
+    /// Writes the indexes after the segment's last append, and reads them from disk from then on.
+    ///
+    /// Returns the files for the caller to fsync, or `None` if the indexes are already on disk or the segment is empty.
     pub(crate) fn seal(&self, fs: &dyn Fs) -> io::Result<Option<Vec<Arc<dyn File>>>> {
         let files = self.write_indexes(fs)?;
         if let Some([_, _, aborted @ ..]) = files.as_deref() {
@@ -231,9 +229,8 @@ impl Segment {
         Ok(files)
     }
 
-    /// As [`Segment::seal`], but the indexes stay in memory: a log that is closed keeps no files
-    /// open for them. The files are those of offsets and times, and, if there are aborted
-    /// transactions, theirs.
+    /// Like [`Segment::seal`], but keeps the indexes in memory, so that a closed log needs no open files for them.
+    /// Returns the offset index, the time index and, if there is one, the transaction index.
     pub(crate) fn write_indexes(&self, fs: &dyn Fs) -> io::Result<Option<Vec<Arc<dyn File>>>> {
         if self.size() == 0 {
             return Ok(None);
@@ -243,7 +240,7 @@ impl Segment {
             return Ok(None);
         }
         indexes.note_time(self.base_offset);
-        // The time index comes last: without entries in it the others are not believed.
+        // Write the time index last, because the others are not trusted while it is empty.
         let aborted = self.write_aborted(fs)?;
         let offsets = indexes.offsets.write_out(fs, &self.path(OFFSET_INDEX_SUFFIX))?;
         let times = indexes.times.write_out(fs, &self.path(TIME_INDEX_SUFFIX))?;
@@ -251,7 +248,7 @@ impl Segment {
         Ok(Some([offsets, times].into_iter().chain(aborted).collect()))
     }
 
-    /// Removes the index files of a segment that goes on being written: they are made anew.
+    /// Removes the index files of a segment that becomes active again. They are rewritten later.
     pub(crate) fn remove_index_files(&self, fs: &dyn Fs) -> io::Result<()> {
         for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX] {
             remove_if_there(fs, &self.path(suffix))?;
@@ -259,9 +256,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Empties the index files of a segment that goes on being written. They are not removed: ext4
-    /// does not use a removed file's inode again for a minute and more, and looks at all of them
-    /// whenever it makes a file.
+    /// Empties the index files of a segment that becomes active again. Removing them would be slow: ext4 does not reuse
+    /// a freed inode for over a minute, and scans all such inodes whenever it creates a file.
     pub(crate) fn empty_index_files(&self, fs: &dyn Fs) -> io::Result<()> {
         for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
             let path = self.path(suffix);

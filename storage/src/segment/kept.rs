@@ -1,9 +1,8 @@
-//! The files of a segment, which are open or not: see [`crate::segment::open_files`].
+//! Segment files that are opened on demand; see [`crate::segment::open_files`].
 //!
-//! A file is opened by its name, so a segment whose names are given away must not open anything
-//! any more: other files may have these names then. [`SegmentFiles::retire`] comes before any
-//! renaming or removal; who opens a file looks whether that has happened after it is open. Whoever
-//! has a file open goes on with it.
+//! Files are opened by name, so a segment must not open any once its names can belong to other files.
+//! [`SegmentFiles::retire`] precedes every rename or removal, and `open` checks the flag after opening the file.
+//! Handles that are already open stay valid.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -16,7 +15,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::files::names;
 use crate::fs::{File, Fs, OpenMode};
 
-/// What the segments of a log share.
+/// State shared by the segments of a log.
 #[derive(Debug)]
 pub(crate) struct SegmentDir {
     path: Arc<Path>,
@@ -25,7 +24,7 @@ pub(crate) struct SegmentDir {
     open_files: OpenFiles,
 }
 
-/// Where the files of one segment are.
+/// The location of one segment's files.
 #[derive(Debug)]
 pub(crate) struct SegmentFiles {
     dir: Arc<SegmentDir>,
@@ -33,7 +32,7 @@ pub(crate) struct SegmentFiles {
     retired: AtomicBool,
 }
 
-/// A file of a sealed segment that is only read: opened when it is asked for something.
+/// A read-only file of a sealed segment that is opened on demand.
 #[derive(Debug)]
 pub(crate) struct KeptFile {
     files: Arc<SegmentFiles>,
@@ -56,7 +55,7 @@ impl SegmentDir {
         })
     }
 
-    /// The partition's directory.
+    /// Returns the partition directory.
     pub(crate) fn path(&self) -> &Arc<Path> {
         &self.path
     }
@@ -71,12 +70,12 @@ impl SegmentFiles {
         names::path(&self.dir.path, self.base_offset, suffix)
     }
 
-    /// From now on nothing is opened.
+    /// Makes all later attempts to open a file fail.
     pub(super) fn retire(&self) {
         self.retired.store(true, Ordering::Release);
     }
 
-    /// The file of `handle`, opened now by `open` if it is not.
+    /// Returns the file of `handle`, calling `open` if it is closed.
     pub(super) fn open(
         &self,
         handle: &Handle,

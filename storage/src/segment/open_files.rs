@@ -1,25 +1,21 @@
-//! The open files of all segments of a node, and the limit of how many there are.
+//! The node-wide cache of open segment files, with a limit on file descriptors.
 //!
-//! A segment refers to each of its files by a [`Handle`], which is open or not. What is used keeps
-//! its descriptor; when there are as many as the budget allows, those that were not used lately
-//! are closed (CLOCK: a hand goes round, takes the mark "used" away and closes what has none), and
-//! opened again by name when they are asked for.
+//! A segment refers to each of its files by a [`Handle`], which may be open or closed. When the budget is reached, the
+//! CLOCK algorithm closes files that were not used recently. They are reopened by name on demand.
 //!
-//! Promises:
+//! Guarantees:
 //!
-//! - Who has an [`OpenFile`] may go on with it, whatever becomes of the handle. A file that
-//!   somebody has is never closed.
-//! - A file with bytes that this process has written and not synced is never closed. The kernel
-//!   tells of a failed write-back the descriptors that are open then; between closing and opening
-//!   again the error could be lost, and the next sync would say that all is well. So such a file
-//!   is synced first, and a failure takes its log directory offline.
+//! - An [`OpenFile`] stays valid regardless of its handle. A file that is in use is never closed.
+//! - A file with unsynced writes is never closed. The kernel reports a write-back error only to the descriptors that
+//!   are open at the time, so after a reopen the next fsync could wrongly succeed. Such a file is fsynced first, and a
+//!   failure takes its log directory offline.
 //! - Using an open file takes no lock.
 //!
-//! When the process has no descriptor left at all, because of connections, files are closed for whoever
-//! needs one ([`OpenFiles::with_descriptor`]).
+//! If connections use up all of the process's descriptors, files are closed to free some
+//! ([`OpenFiles::with_descriptor`]).
 //!
-//! The budget is exceeded only by files that readers hold. What is closed is decided under the
-//! lock of the clock, and everything that enters it is stored under that lock too.
+//! Only files that readers hold can exceed the budget. Insertions and evictions happen under the lock of the CLOCK
+//! ring.
 
 mod clock;
 #[cfg(test)]
@@ -40,17 +36,17 @@ use crate::fs::File;
 use crate::fs::watch::IoWatch;
 use clock::Clock;
 
-/// The hand looks at no more files than this to make room for one.
+/// Maximum number of files that the CLOCK hand examines in a first attempt to evict one.
 const LOOKS_MAX: usize = 128;
 
-/// How often a descriptor is asked for, and how long is waited in between: connections come and go.
+/// Number of retries when descriptors are exhausted, and their interval. Closing connections may free some.
 const DESCRIPTOR_TRIES: u32 = 20;
 const DESCRIPTOR_INTERVAL: Duration = Duration::from_millis(50);
 
-/// As many are closed when the process has no descriptor left, before it is tried again.
+/// Number of files to close before a retry when descriptors are exhausted.
 const CLOSED_IN_NEED: usize = 32;
 
-/// The open files of all segments; clones share them.
+/// The cache of open segment files. Clones share it.
 #[derive(Clone, Debug)]
 pub struct OpenFiles {
     shared: Arc<Shared>,
@@ -59,7 +55,7 @@ pub struct OpenFiles {
 #[derive(Debug)]
 struct Shared {
     budget: usize,
-    /// Descriptors, also those that only a reader has any more.
+    /// Number of open descriptors, including those that only a reader still holds.
     open: AtomicUsize,
     clock: Mutex<Clock>,
 }
@@ -67,20 +63,20 @@ struct Shared {
 /// A segment's reference to one of its files.
 #[derive(Debug, Default)]
 pub(crate) struct Handle {
-    /// Made when the file is opened for the first time.
+    /// Created when the file is first opened.
     slot: OnceLock<Arc<Slot>>,
 }
 
-/// What stays of a file while it is closed.
+/// The state of a file, which persists while it is closed.
 #[derive(Debug)]
 struct Slot {
     files: Arc<Shared>,
     log_dir: Arc<LogDir>,
     open: ArcSwapOption<OpenFile>,
-    /// Where the clock has it. Changed under the clock's lock.
+    /// Index in the CLOCK ring. Changed only under the ring's lock.
     place: AtomicUsize,
     is_used: AtomicBool,
-    /// Writes that have been made, and how many of them a sync has covered.
+    /// Number of writes so far, and how many of them an fsync has covered.
     written: AtomicU64,
     synced: AtomicU64,
 }
@@ -93,29 +89,31 @@ pub(crate) struct OpenFile {
 }
 
 impl Default for OpenFiles {
-    /// Without a limit.
+    /// Creates a cache without a limit.
     fn default() -> Self {
         Self::new(usize::MAX)
     }
 }
 
 impl OpenFiles {
+    /// Creates a cache that keeps at most `budget` files open, and at least one.
     pub fn new(budget: usize) -> Self {
         let (budget, open) = (budget.max(1), AtomicUsize::new(0));
         Self { shared: Arc::new(Shared { budget, open, clock: Mutex::default() }) }
     }
 
-    /// How many files are open.
+    /// Returns the number of open files.
     pub fn count(&self) -> usize {
         self.shared.open.load(Ordering::Relaxed)
     }
 
+    /// Returns the limit on open files.
     pub fn budget(&self) -> usize {
         self.shared.budget
     }
 
-    /// Does what opens a file for a moment, and again while the process has no descriptor for it.
-    /// `open` must open before it does anything else: nothing that failed is ever repeated but that.
+    /// Runs an operation that briefly opens a file, and retries it while descriptors are exhausted. The operation must
+    /// open the file first, so that no other failed step is ever repeated.
     pub(crate) fn with_descriptor<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         for number in 0..DESCRIPTOR_TRIES {
             match open() {
@@ -131,10 +129,11 @@ impl OpenFiles {
         open()
     }
 
-    /// Makes room ahead of need, where disks may be waited for: when little of the budget is left,
-    /// a part of it is freed. `sync_together` is asked for each directory, with the number of its
-    /// files that have to be synced: it may make the whole directory durable and return true;
-    /// otherwise they are synced one by one.
+    /// Evicts files down to 3/4 of the budget once 7/8 of it is used. Call this where blocking on the disk is
+    /// acceptable.
+    ///
+    /// `sync_together` gets each log directory and its number of dirty files. It returns `true` if it has synced the
+    /// whole directory. Otherwise the files are fsynced individually.
     pub fn make_room_ahead(&self, sync_together: &dyn Fn(&LogDir, usize) -> bool) {
         let budget = self.shared.budget;
         if self.count() < budget - budget / 8 {
@@ -155,7 +154,7 @@ impl OpenFiles {
 }
 
 impl Shared {
-    /// Closes what is not used so that one more file may be opened.
+    /// Evicts unused files until one more fits in the budget.
     fn make_room(&self) {
         loop {
             let open = self.open.load(Ordering::Relaxed);
@@ -165,8 +164,8 @@ impl Shared {
         }
     }
 
-    /// Closes files; if all that could be closed are not synced, one of them after a sync. Whether
-    /// any was closed: it may be fewer than wanted.
+    /// Closes up to `count` files and returns whether it closed any. If all candidates are dirty, it fsyncs and closes
+    /// one.
     fn close_some(&self, wanted: usize, looks: usize) -> bool {
         for looks in [looks, usize::MAX] {
             let (closed, unsynced) = self.clock.lock().close_unused(wanted, looks);
@@ -194,7 +193,7 @@ impl Shared {
         }
     }
 
-    /// False if somebody has the file, or it cannot be synced.
+    /// Returns `false` if the file is in use or the fsync fails.
     fn sync_and_close(&self, slot: &Slot) -> bool {
         if let Some(file) = slot.open.load_full()
             && slot.is_dirty()
@@ -223,7 +222,7 @@ impl Shared {
 }
 
 impl Handle {
-    /// The file, if it is open.
+    /// Returns the file if it is open.
     pub(crate) fn get(&self) -> Option<Arc<OpenFile>> {
         let slot = self.slot.get()?;
         let file = slot.open.load_full()?;
@@ -233,7 +232,7 @@ impl Handle {
         Some(file)
     }
 
-    /// The file, opened now by `open` if it is not.
+    /// Returns the file, calling `open` if it is closed.
     pub(crate) fn get_or_open(
         &self,
         files: &OpenFiles,
@@ -256,19 +255,19 @@ impl Handle {
         Ok(opened)
     }
 
-    /// Makes durable what this process has written. A file that is closed is durable.
+    /// Fsyncs this process's writes. A closed file is already durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let Some(slot) = self.slot.get() else { return Ok(()) };
         let mut file = slot.open.load_full();
         if file.is_none() && slot.is_dirty() {
-            // The clock is just finding out that it must not close this one.
+            // An eviction has briefly taken the file, and puts it back because it is dirty.
             let _clock = slot.files.clock.lock();
             file = slot.open.load_full();
         }
         file.map_or(Ok(()), |file| file.sync_data())
     }
 
-    /// Gives the file up, synced or not: nobody wants its bytes any more.
+    /// Closes the file without an fsync, because its data is no longer needed.
     pub(crate) fn close(&self) {
         if let Some(slot) = self.slot.get() {
             let mut clock = slot.files.clock.lock();
@@ -303,12 +302,12 @@ impl Slot {
         self.written.load(Ordering::Acquire) != self.synced.load(Ordering::Acquire)
     }
 
-    /// Closes the file, if nobody has it and it is synced. Under the clock's lock: who finds it
-    /// closed waits for that lock before anything else is stored here.
+    /// Takes the file if it is unused and synced. The caller holds the ring's lock, so a thread that finds the slot
+    /// empty cannot store another file in the meantime.
     fn take_if_idle(&self) -> Option<Arc<OpenFile>> {
         let file = self.open.swap(None)?;
         if Arc::strong_count(&file) == 1 {
-            // What those did who had it is seen now, and nobody can get it any more.
+            // Synchronize with the previous holders. No new reference can be created now.
             fence(Ordering::Acquire);
             if !self.is_dirty() {
                 return Some(file);
@@ -325,7 +324,7 @@ impl OpenFile {
         Arc::new(Self { file, slot: Arc::clone(slot) })
     }
 
-    /// A write has ended: a sync that began before does not cover it.
+    /// Records a completed write, which an fsync that started earlier does not cover.
     fn note_written(&self) {
         self.slot.written.fetch_add(1, Ordering::AcqRel);
     }
@@ -340,7 +339,7 @@ impl Drop for OpenFile {
 impl File for OpenFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let written = self.file.write_at(parts, position);
-        // Also after an error: a part may have been written.
+        // A failed write may still have written some bytes.
         self.note_written();
         written
     }

@@ -1,8 +1,8 @@
-//! Making a segment usable that was found on the disk.
+//! Recovers an existing segment at startup.
 //!
-//! After a clean stop the indexes are read and only the few batches behind their last entry are
-//! looked at. After an unclean one the whole segment is walked by its headers, the checksums are
-//! compared from the recovery point on, and the indexes are made anew.
+//! After a clean shutdown the indexes are loaded, and only the batches after their last entry are read. After an
+//! unclean shutdown all batch headers are scanned, checksums are verified from the recovery point on, and the indexes
+//! are rebuilt.
 
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
@@ -13,28 +13,28 @@ use crate::fs::{Fs, read_at_most, read_exact_at};
 
 /// Kafka's default of `index.interval.bytes`, for indexes that are rebuilt outside a recovery.
 const REBUILD_INTERVAL_BYTES: u64 = 4096;
-/// Bytes that are searched at once for a batch behind a damaged place.
+/// Size of each read when searching for a valid batch after corrupt data.
 const SEARCH_WINDOW_BYTES: usize = 1 << 20;
 
-/// What a walk over a segment has found.
+/// The result of recovering a segment.
 #[derive(Debug)]
 pub(crate) struct Recovered {
-    /// Bytes of whole and good batches from the beginning on.
+    /// Length of the prefix of complete, valid batches.
     pub(crate) valid_bytes: u64,
-    /// Offset after the last of them; the base offset if there is none.
+    /// Offset after the last valid batch, or the base offset if there is none.
     pub(crate) next_offset: i64,
-    /// What comes after them, if the file does not end there.
+    /// The corruption after the valid batches, if the file does not end there.
     pub(crate) damage: Option<SegmentError>,
 }
 
 impl Segment {
-    /// Makes the last segment ready for appends after a clean stop. Returns the next offset.
+    /// Prepares the last segment for appends after a clean shutdown. Returns the next offset.
     pub(crate) fn activate(&self, fs: &dyn Fs) -> Result<i64, SegmentError> {
         self.activate_up_to(fs, i64::MAX, self.size())
     }
 
-    /// Makes a segment ready for appends whose batches from `position` on, with offsets from
-    /// `offset` on, are cut off. The `.log` file itself is left alone. Returns the next offset.
+    /// Prepares a segment for appends after a truncation to `offset`, at file `position`. Does not change the `.log`
+    /// file. Returns the next offset.
     pub(crate) fn activate_up_to(
         &self,
         fs: &dyn Fs,
@@ -54,7 +54,7 @@ impl Segment {
         if start < position {
             let mut scan = self.scan(fs, start, position)?;
             while let Some(batch) = scan.next()? {
-                // No entry is due here: this only takes over sizes and timestamps.
+                // The interval of `u64::MAX` adds no entries, and only updates sizes and timestamps.
                 let facts = BatchFacts::from(&batch.header);
                 indexes.note(self.base_offset, &facts, batch.position, u64::MAX);
                 next_offset = batch.header.next_offset();
@@ -64,7 +64,7 @@ impl Segment {
         Ok(next_offset)
     }
 
-    /// Copies the index entries before an end into memory.
+    /// Copies the index entries before `offset` and `position` into memory.
     fn take_front(
         &self,
         fs: &dyn Fs,
@@ -86,11 +86,11 @@ impl Segment {
         Ok(())
     }
 
-    /// Walks the segment, compares the checksums of the batches that reach beyond
-    /// `recovery_point`, and makes the indexes anew in memory. `visit` sees every good batch that
-    /// is walked: all of them, or those behind what was `saved` of this segment.
+    /// Scans the segment, verifies the checksums of batches that end after `recovery_point`, and rebuilds the indexes
+    /// in memory. With `saved`, the scan starts after the checkpoint. `visit` is called for every valid batch that is
+    /// scanned.
     ///
-    /// Damage is a part of the answer. An error means that the disk could not be read.
+    /// Corruption is reported in the result. An error means that the disk could not be read.
     pub(crate) fn recover(
         &self,
         fs: &dyn Fs,
@@ -131,7 +131,7 @@ impl Segment {
             }
         };
         if was_saved && damage.is_some() && valid_bytes == position {
-            // What was saved may not fit the file: everything is looked at then.
+            // The checkpoint may not match the file, so scan the whole segment.
             return self.recover(fs, recovery_point, index_interval_bytes, None, visit);
         }
         assert!(valid_bytes <= self.size(), "the valid bytes cannot exceed the segment size");
@@ -140,7 +140,7 @@ impl Segment {
         Ok(Recovered { valid_bytes, next_offset, damage })
     }
 
-    /// The indexes of a segment as they should be, from its headers.
+    /// Rebuilds the indexes from the batch headers.
     pub(crate) fn rebuild_indexes(&self, fs: &dyn Fs) -> Result<Indexes, SegmentError> {
         let mut indexes = Indexes::empty(self.base_offset, true);
         let mut scan = self.scan_in_bulk(fs, 0)?;
@@ -152,8 +152,8 @@ impl Segment {
         Ok(indexes)
     }
 
-    /// Whether a good batch with an offset of at least `offset_min` begins anywhere at or after
-    /// `position`: then what lies before it is a hole and not a torn end. Returns its position.
+    /// Returns the position of the first valid batch at or after `position` whose base offset is at least `offset_min`.
+    /// If there is one, the corruption before it is a hole and not a torn write.
     pub(crate) fn find_good_batch(
         &self,
         fs: &dyn Fs,
@@ -187,9 +187,9 @@ impl Segment {
         Ok(None)
     }
 
-    /// The header at the start of `bytes`, if it could be that of a batch of this segment.
+    /// Returns the header at the start of `bytes` if it could belong to a batch of this segment.
     fn plausible(&self, bytes: &[u8], offset_min: i64, room: u64) -> Option<BatchHeader> {
-        // The magic alone sorts out nearly everything.
+        // The magic byte alone rules out almost all positions.
         if bytes.get(16) != Some(&2) {
             return None;
         }

@@ -1,10 +1,8 @@
-//! The indexes of the segment that is being written, as they were at a checkpoint of its log: with
-//! them a recovery walks only what was appended since.
+//! A checkpoint of the active segment's indexes, so that recovery scans only later appends.
 //!
-//! Kafka's own index files will not do: they are believed only after a clean stop, for after a
-//! power cut nothing in them tells whether they are whole. This file is ours alone, Kafka passes it
-//! over; it is written only once everything it speaks of is durable, is not synced, and carries
-//! a checksum. Without it, or with a damaged one, the segment is walked from its beginning.
+//! Kafka's index files cannot serve this purpose, because nothing shows whether they are complete after a power
+//! failure. Kafka ignores this file. It is written only after the data that it describes is durable. It has a checksum
+//! and is not fsynced. If it is missing or corrupt, the segment is scanned from the start.
 //!
 //! ```text
 //! "barnabas-active 1\n" | crc32c u32 of what follows | base offset i64 | next offset i64
@@ -21,27 +19,27 @@ use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::index::{Index, IndexEntry};
 
-/// File name in a partition's directory.
+/// The file's name in the partition directory.
 pub(crate) const SAVED_FILE: &str = "barnabas-active";
-/// More than the indexes of a segment can need.
+/// Upper bound on the file size.
 pub(crate) const SAVED_BYTES_MAX: u64 = 128 << 20;
 const HEAD: &[u8] = b"barnabas-active 1\n";
 const CRC_BYTES: usize = 4;
 
-/// What a checkpoint has saved of a segment.
+/// The decoded index checkpoint of a segment.
 #[derive(Debug)]
 pub(crate) struct Saved {
     pub(crate) base_offset: i64,
-    /// Everything before it was durable when this was written.
+    /// All earlier offsets were durable when the checkpoint was written.
     pub(crate) next_offset: i64,
-    /// Bytes of the segment up to there.
+    /// File position of `next_offset`.
     pub(crate) position: u64,
     pub(super) has_aborted: bool,
     pub(super) indexes: Indexes,
 }
 
 impl Segment {
-    /// The content of the file for this segment. Nothing may be appended meanwhile.
+    /// Encodes the index checkpoint of this segment. The caller must prevent concurrent appends.
     pub(crate) fn encode_saved(&self, next_offset: i64) -> Option<Vec<u8>> {
         let indexes = self.indexes.read();
         let (Index::Memory(offsets), Index::Memory(times)) = (&indexes.offsets, &indexes.times)
@@ -71,13 +69,13 @@ impl Segment {
 }
 
 impl Saved {
-    /// What is known of a segment without the file.
+    /// Returns the state at the start of a segment, for use when there is no checkpoint.
     pub(super) fn nothing(base_offset: i64) -> Self {
         let indexes = Indexes::empty(base_offset, true);
         Self { base_offset, next_offset: base_offset, position: 0, has_aborted: false, indexes }
     }
 
-    /// What the file says; `None` if it is not whole.
+    /// Decodes the file. Returns `None` if it is incomplete or corrupt.
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {
         let rest = file.strip_prefix(HEAD)?;
         let (crc, body) = rest.split_first_chunk::<CRC_BYTES>()?;

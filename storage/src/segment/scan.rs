@@ -1,4 +1,4 @@
-//! Walking the batches of a segment by their headers.
+//! Iterates over the batch headers of a segment.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,12 +10,12 @@ use super::{Segment, SegmentError, relative};
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{File, Fs, read_at_most, read_exact_at};
 
-/// Bytes that are read at once to find one batch: of a large one only the header is wanted.
+/// Read size for finding one batch. It is small, because only the headers are needed.
 const WINDOW_BYTES: usize = 2048;
-/// Bytes that are read at once to go over a whole segment.
+/// Read size for scanning a whole segment.
 const BULK_WINDOW_BYTES: usize = 64 << 10;
 
-/// A batch's place in its segment.
+/// A batch header and its position in the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchAt {
     pub(crate) position: u64,
@@ -28,7 +28,7 @@ impl BatchAt {
     }
 }
 
-/// Reads headers one after another, from a position up to an end. Checksums are not compared.
+/// Reads consecutive batch headers in a range of positions, without verifying checksums.
 #[derive(Debug)]
 pub(crate) struct HeaderScan<'a, W = [u8; WINDOW_BYTES]> {
     segment: &'a Segment,
@@ -43,8 +43,7 @@ pub(crate) struct HeaderScan<'a, W = [u8; WINDOW_BYTES]> {
 }
 
 impl Segment {
-    /// The batches from `position`, which must be the beginning of one, up to `end`: to look at a
-    /// few of them.
+    /// Starts a short scan from `position`, which must be the start of a batch, up to `end`.
     pub(crate) fn scan(
         &self,
         fs: &dyn Fs,
@@ -54,7 +53,7 @@ impl Segment {
         self.scan_with(fs, position, end, [0; WINDOW_BYTES])
     }
 
-    /// The same, to look at very many.
+    /// Starts a scan to the end of the segment, with a large buffer.
     pub(crate) fn scan_in_bulk(
         &self,
         fs: &dyn Fs,
@@ -97,12 +96,12 @@ impl Segment {
 }
 
 impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
-    /// The next batch has no smaller base offset than this.
+    /// Sets the smallest base offset that the next batch may have.
     pub(crate) fn expect(&mut self, offset_min: i64) {
         self.offset_min = offset_min;
     }
 
-    /// The next batch; `None` at the end.
+    /// Returns the next batch, or `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<BatchAt>, SegmentError> {
         if self.position >= self.end {
             return Ok(None);
@@ -132,7 +131,7 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         Ok(Some(batch))
     }
 
-    /// Compares the checksum of a batch that `next` has just returned.
+    /// Verifies the checksum of the batch that `next` just returned.
     pub(crate) fn verify(
         &mut self,
         batch: &BatchAt,
@@ -157,7 +156,7 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         self.bytes_at(self.position, BATCH_OVERHEAD)
     }
 
-    /// The `len` bytes at `position`, fewer at the end; at most as many as the window holds.
+    /// Returns `len` bytes at `position`, or fewer at the end. `len` must not exceed the window size.
     fn bytes_at(&mut self, position: u64, len: usize) -> Result<&[u8], SegmentError> {
         let room = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = len.min(room) as u64;

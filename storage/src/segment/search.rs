@@ -1,4 +1,4 @@
-//! Finding a batch of a segment by offset or by timestamp.
+//! Finds a batch in a segment by offset or timestamp.
 
 use bytes::Bytes;
 use protocol_codec::records::Batch;
@@ -8,7 +8,7 @@ use super::{Segment, SegmentError};
 use crate::fs::{Fs, read_exact_at};
 
 impl Segment {
-    /// The first batch that ends at or after `offset`, among the first `limit` bytes.
+    /// Returns the first batch that ends at or after `offset`, within the first `limit` bytes.
     pub(crate) fn find_offset(
         &self,
         fs: &dyn Fs,
@@ -25,8 +25,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// Where the batches begin that may hold a timestamp of at least `timestamp` in a record at or
-    /// after `offset_min`.
+    /// Returns the position from which to scan for a record at or after `offset_min` with at least `timestamp`.
     pub(crate) fn position_for_timestamp(
         &self,
         fs: &dyn Fs,
@@ -43,7 +42,7 @@ impl Segment {
         self.position_before(fs, offset.max(offset_min))
     }
 
-    /// The position of a batch that ends at or before `offset`, or 0: where a search begins.
+    /// Returns the position from which to scan for `offset`: that of an indexed batch that ends at or before it, or 0.
     pub(crate) fn position_before(&self, fs: &dyn Fs, offset: i64) -> Result<u64, SegmentError> {
         let relative = offset - self.base_offset;
         let indexes = self.indexes(fs)?;
@@ -54,7 +53,7 @@ impl Segment {
         Ok(found.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// Reads a whole batch and compares its checksum.
+    /// Reads a whole batch and verifies its checksum.
     pub(crate) fn read_batch(&self, fs: &dyn Fs, at: &BatchAt) -> Result<Batch, SegmentError> {
         let mut bytes = vec![0; at.header.size()];
         read_exact_at(&*self.file(fs)?, &mut bytes, at.position)

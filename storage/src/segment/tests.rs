@@ -1,4 +1,4 @@
-//! Tests of one segment on its own, on the file system in memory.
+//! Tests of a single segment on the in-memory file system.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn append(fs: &MemFs, segment: &Segment, bytes: &[u8]) {
     segment.append(fs, &mut parts, &[BatchFacts::from(&header)], INTERVAL).unwrap();
 }
 
-/// 20 batches of 3 records from offset 100 on, timestamps rising by 10.
+/// Returns a segment with 20 batches of 3 records from offset 100, with timestamps 10 ms apart.
 fn filled() -> (MemFs, Segment) {
     let fs = MemFs::new();
     let segment = Segment::new(dir(&fs), 100);
@@ -126,7 +126,7 @@ fn a_torn_end_is_told_from_a_hole() {
     assert!(recovered.damage.is_some());
     assert_eq!(torn.find_good_batch(&fs, torn_at, 157).unwrap(), None);
 
-    // One bit of a record in the middle.
+    // Corrupt a record in the middle.
     let hole = torn.find_offset(&fs, 130, torn_at).unwrap().unwrap();
     let byte = hole.position + 65;
     file.write_at(&[IoSlice::new(b"!")], byte).unwrap();
@@ -137,7 +137,7 @@ fn a_torn_end_is_told_from_a_hole() {
     assert!(text.contains("00000000000000000100.log is corrupt at position"), "{text}");
     let after = torn.find_good_batch(&fs, hole.position, recovered.next_offset).unwrap();
     assert_eq!(after, Some(hole.end()));
-    // Below the recovery point only headers are looked at.
+    // Below the recovery point only the headers are checked.
     let recovered = torn.recover(&fs, 157, INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, torn_at);
 }

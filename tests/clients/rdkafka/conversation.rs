@@ -1,4 +1,4 @@
-//! The conversation with the rdkafka crate, the Rust binding of librdkafka.
+//! The client scenario for the rdkafka crate, the Rust binding of librdkafka.
 
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier};
 use rdkafka::admin::{NewPartitions, TopicReplication};
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// zstd is a feature of the crate that costs a build of its own.
+/// zstd is omitted, because that feature of the crate needs an extra build.
 const CODECS: [&str; 4] = ["none", "gzip", "snappy", "lz4"];
 
-/// So many that idempotent producers have several batches under way.
+/// Enough for an idempotent producer to have several batches in flight.
 const LETTERS_OF_A_CODEC: i64 = 500;
 
-/// Returns what it saw.
+/// Runs the scenario and returns its transcript.
 pub(crate) async fn converse(bootstrap: &str, topic: &str) -> String {
     let mut said = String::new();
     let admin: AdminClient<DefaultClientContext> = config(bootstrap).create().unwrap();
@@ -82,7 +82,7 @@ pub(crate) async fn converse(bootstrap: &str, topic: &str) -> String {
     said + &format!("deleted: {:?}\n", admin.delete_topics(&[topic], &options).await)
 }
 
-/// A letter that is aborted, and one that is committed together with an offset of the group.
+/// Aborts one record, then commits another together with a group offset.
 fn write_in_transactions(bootstrap: &str, topic: &str) -> String {
     let consumer = consumer(bootstrap, topic);
     let producer: BaseProducer = config(bootstrap).set("transactional.id", topic).create().unwrap();
@@ -123,11 +123,11 @@ fn consumer(bootstrap: &str, group: &str) -> BaseConsumer {
     config.set("auto.offset.reset", "earliest").create().unwrap()
 }
 
-/// The first letter of each codec; those between them must follow each other.
+/// Reads all records, checks that their offsets are consecutive, and formats the first one of each codec.
 fn read(consumer: &BaseConsumer) -> String {
     let mut said = String::new();
     for offset in 0..LETTERS_OF_A_CODEC * CODECS.len() as i64 {
-        // A poll also ends, empty, when the group's assignment changes.
+        // A poll also returns empty when the group's assignment changes.
         let message = (0..5).find_map(|_| consumer.poll(PATIENCE));
         let message = message.expect("a record should arrive").unwrap();
         assert_eq!(message.offset(), offset);

@@ -1,5 +1,5 @@
-//! Any bytes as compressed records. The first byte picks the codec, and whether the rest is first compressed
-//! and then damaged at one place. Nothing panics, and no more comes out than the budget allows.
+//! Fuzzes decompression. The first byte selects the codec, and whether the rest is first compressed and then corrupted
+//! at one position. Decompression must not panic or exceed its budget.
 
 #![no_main]
 

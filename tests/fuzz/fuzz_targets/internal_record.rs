@@ -1,5 +1,5 @@
-//! Any bytes as a key or a value of a record in an internal topic, as they come from a log that may
-//! be damaged, or as a record of Kafka's metadata log. The first byte picks the topic.
+//! Fuzzes the keys and values of internal topics and the records of Kafka's metadata log, which may be corrupt on disk.
+//! The first byte selects the topic.
 
 #![no_main]
 

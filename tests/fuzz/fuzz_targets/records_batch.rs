@@ -1,6 +1,6 @@
-//! Any bytes as the records of a Produce request, and as a buffer that a fetch or a recovery reads. The
-//! first byte says whether length and checksum are put right first, so that the records are reached.
-//! Nothing panics, memory stays bounded, and what was accepted can be read to its last record.
+//! Fuzzes record batches as Produce, Fetch and recovery read them. The first byte selects whether the length and
+//! checksum are fixed first, so that the records are reached. Nothing may panic, memory must stay bounded, and an
+//! accepted batch must be fully readable.
 
 #![no_main]
 

@@ -1,5 +1,4 @@
-//! Any bytes as a frame with a request: header and message. Decoding stays within its memory; what
-//! it accepts can be written, and read again as the same.
+//! Fuzzes request frames. Decoding must stay within its memory limit, and an accepted request must round-trip.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a response; the first two are the API and the version. See `request.rs`.
+//! Fuzzes responses. The first two bytes are the API key and version. See `request.rs`.
 
 #![no_main]
 

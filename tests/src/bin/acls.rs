@@ -1,9 +1,9 @@
-//! What access control entries cost each request, however many there are.
+//! Benchmarks the per-request cost of authorization with many ACLs.
 //!
 //!     cargo run --release -p tests --bin acls [COUNT]
 //!
-//! Small produce requests, for which a decision weighs most: to a node without an authorizer and to one with
-//! COUNT entries (10,000), of which one allows it. Both run all the time and are measured in turn.
+//! It sends small produce requests, where authorization matters most, to a node without an authorizer and to one with
+//! COUNT ACLs (default 10,000), one of which allows them. Both nodes run throughout and are measured alternately.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
 
@@ -55,7 +55,7 @@ fn main() {
         }
     }
     let [plain, guarded] = &costs;
-    // What else the machine does weighs on both measurements of a round.
+    // Other load on the machine affects both measurements of a round alike.
     let ratios: Vec<f64> =
         guarded.iter().zip(plain).map(|(with, without)| with / without).collect();
     println!("without an authorizer: {:.2} us of CPU per request", median(plain));
@@ -71,7 +71,7 @@ fn microseconds_a_request(broker: &mut Barnabas) -> f64 {
     (cpu_seconds(pid) - before) * 1e6 / done.requests as f64
 }
 
-/// Entries for many topics and users, half of them for names that begin alike; the last one lets the load in.
+/// Creates ACLs for many topics and users, half of them prefixed. The last one allows the benchmark's requests.
 fn create(client: &mut Client, count: usize) {
     let entry = |number: usize| AclCreation {
         resource_type: 2,

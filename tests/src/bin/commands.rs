@@ -1,5 +1,5 @@
-//! What people wait for at the command line and in the browser: `topic list`; `produce` and `consume` beside kcat; the
-//! page of a node with 10,000 topics and 2,000 groups, and what it takes of the node's memory.
+//! Benchmarks the CLI and the web console: `topic list`, `produce` and `consume` compared with kcat, and the console's
+//! latency and memory on a node with 10,000 topics and 2,000 groups.
 //!
 //!     cargo run --release -p tests --bin commands [ROUNDS]
 
@@ -25,10 +25,10 @@ use tests::ports::free_port;
 const TOPICS: usize = 10_000;
 const GROUPS: usize = 2_000;
 
-/// Topics in one request.
+/// The number of topics per CreateTopics request.
 const TOPICS_AT_ONCE: usize = 1_000;
 
-/// Lines that are written and read: how many, and of how many bytes.
+/// The workloads, as line count and bytes per line.
 const LINES: [(usize, usize); 2] = [(2_000_000, 100), (300_000, 1_000)];
 
 fn main() {
@@ -56,7 +56,7 @@ fn main() {
     broker.stop();
 }
 
-/// Each writes and reads the same lines in turn, so that both see the same machine.
+/// Runs both tools alternately on the same lines, so that machine load affects them equally.
 fn beside_kcat(rounds: usize) {
     let node = Node::new();
     let broker = node.start();
@@ -64,7 +64,7 @@ fn beside_kcat(rounds: usize) {
     list(&bootstrap, 5 * rounds, "without topics");
     for (lines, size) in LINES {
         let file = node.scratch().join("lines");
-        // Numbers differ, as real lines do.
+        // Use distinct lines, like real input.
         let line = |number| format!("{number:0>size$}\n", size = size - 1);
         std::fs::write(&file, (0..lines).map(line).collect::<String>())
             .expect("the input file is writable");
@@ -103,7 +103,7 @@ fn list(bootstrap: &str, rounds: usize, what: &str) {
     println!("topic list {what}: {:.1} ms", median(&took) * 1e3);
 }
 
-/// How long a program runs whose output nobody keeps.
+/// Returns a program's run time in seconds, discarding its output.
 fn seconds(program: &Path, words: &[&str]) -> f64 {
     let started = Instant::now();
     let mut command = Command::new(program);
@@ -113,7 +113,7 @@ fn seconds(program: &Path, words: &[&str]) -> f64 {
     started.elapsed().as_secs_f64()
 }
 
-/// What a browser asks for until its first view stands, and for the lists of topics and groups.
+/// Times the requests of the console's first view and of its topic and group lists.
 fn page(address: &str, what: &str, rounds: usize) {
     const FIRST_VIEW: [&str; 5] = ["/", "/main.js", "/style.css", "/api/session", "/api/overview"];
     for (name, paths) in [

@@ -1,10 +1,10 @@
-//! Compaction by Barnabas and by Kafka's own cleaner, of the same logs, interleaved, in one table.
+//! Benchmarks log compaction in Barnabas against Kafka's cleaner, alternating on the same logs.
 //!
-//! `cargo run --profile dist -p tests --bin compaction -- [rounds] [thousands of keys]`, after
-//! `tests/java/fetch-jars`. Files go to `TMPDIR`: 4 GB for a million keys. Each cleaner is a process
-//! of its own that cleans one copy of a log after the other, alone, with a broker's defaults: one
-//! thread, 128 MiB for the keys, buffers of 256 KiB. Time and CPU are those of the cleaning, without
-//! the opening of the log; memory is the most that the process ever had.
+//! Run `tests/java/fetch-jars`, then `cargo run --profile dist -p tests --bin compaction -- [rounds] [thousands of
+//! keys]`. A million keys need 4 GB in `TMPDIR`.
+//!
+//! Each cleaner is a separate process that cleans copies of a log one at a time with the broker defaults: one thread, a
+//! 128 MiB offset map and 256 KiB buffers. Time and CPU exclude opening the log. Memory is the peak RSS.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -24,17 +24,17 @@ use tests::process::Process;
 
 const BEGIN_MS: i64 = 1_700_000_000_000;
 const VALUE_BYTES: usize = 1024;
-/// What fits into the default `batch.size` of a producer.
+/// The number of records that fit into the default `batch.size`.
 const BATCH_RECORDS: usize = 15;
 const MAP_BYTES: u64 = 128 << 20;
 const SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "268435456")];
-/// How long one cleaning may take.
+/// The timeout for one cleaning.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// All numbers below the given one, each of them twice.
+/// Returns a sequence that contains each key below the argument twice.
 type Order = fn(u32) -> Vec<u32>;
 
-/// In which order the keys come: each of them twice, so that half of the bytes go.
+/// The key orders. Each key occurs twice, so compaction removes half of the bytes.
 const ORDERS: [(&str, Order); 2] = [
     ("all keys, then all again", |keys| (0..keys).chain(0..keys).collect()),
     ("each key twice, shuffled", |keys| {
@@ -47,7 +47,7 @@ const ORDERS: [(&str, Order); 2] = [
     }),
 ];
 
-/// Numbers that look random and are the same every time.
+/// A deterministic pseudo-random number generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -71,7 +71,7 @@ fn partition() -> TopicPartition {
     TopicPartition::new("compacted", 0)
 }
 
-/// Writes the log that both will clean, closed cleanly.
+/// Writes the log for both cleaners and closes it cleanly.
 fn write_log(dir: &Path, keys: &[u32]) {
     fs::create_dir_all(dir).expect("a directory");
     let logs = open_logs(dir, config(), BEGIN_MS);
@@ -101,14 +101,14 @@ fn write_log(dir: &Path, keys: &[u32]) {
     assert!(logs.close(1), "the log is closed cleanly");
 }
 
-/// What one cleaning took.
+/// The cost of one cleaning.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     wall_seconds: f64,
     cpu_seconds: f64,
 }
 
-/// A process that cleans the directories that it is told.
+/// A process that cleans the directories that it reads from stdin.
 struct Cleaner {
     process: Process,
     cleaned: usize,
@@ -120,14 +120,14 @@ impl Cleaner {
         Self { process: Process::start("cleaner", command.arg(CLEAN)), cleaned: 0 }
     }
 
-    /// With the heap of `kafka-server-start.sh`.
+    /// Starts Kafka's cleaner with the heap size of `kafka-server-start.sh`.
     fn kafka() -> Self {
         let jvm = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
         let mut command = kafkas_cleaner(&jvm, &[], &SETTINGS);
         Self { process: Process::start("Kafka's cleaner", &mut command), cleaned: 0 }
     }
 
-    /// Cleans a log and returns what it took.
+    /// Cleans a log and returns the cost.
     fn clean(&mut self, dir: &Path) -> Cost {
         rustix::fs::sync();
         self.process.tell(&format!("{} {BEGIN_MS} {MAP_BYTES} 0", dir.display()));
@@ -139,10 +139,10 @@ impl Cleaner {
     }
 }
 
-/// The argument with which this program is the cleaner of Barnabas.
+/// The argument that runs this program as the Barnabas cleaner.
 const CLEAN: &str = "clean";
 
-/// Says the same as `Clean.java`.
+/// Cleans the logs named on stdin, with the same output as `Clean.java`.
 fn clean_what_is_asked_for() {
     for line in std::io::stdin().lock().lines() {
         let line = line.expect("words");
@@ -166,8 +166,7 @@ fn own_cpu() -> Duration {
     Duration::try_from(spent).expect("a time since the start")
 }
 
-/// The same log once more. What a cleaning only reads is shared, so that neither cleaner finds more
-/// of it in the page cache.
+/// Copies a log. Segments are hard-linked, so that both cleaners get the same page cache hits.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a directory").flatten() {
@@ -182,7 +181,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The segments in a directory, and how many bytes they have.
+/// Returns the size of each segment in a directory.
 fn segments(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let files = fs::read_dir(dir).expect("a directory").flatten();
     let segments = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
@@ -191,7 +190,7 @@ fn segments(dir: &Path) -> BTreeMap<PathBuf, u64> {
         .collect()
 }
 
-/// Both must have made the same of it.
+/// Asserts that both cleaners produced identical segments.
 fn assert_same(ours: &Path, kafkas: &Path) {
     let (of_ours, of_kafkas) = (segments(ours), segments(kafkas));
     assert_eq!(of_ours, of_kafkas, "the same segments");
@@ -220,7 +219,7 @@ fn main() {
     }
 }
 
-/// Round 0 warms Kafka's compiler and compares what the two have left of the log.
+/// Round 0 warms up the JIT compiler and compares the results of the two cleaners.
 fn measure(name: &str, source: &Path, rounds: usize) {
     let (mut ours, mut theirs) = (Cleaner::barnabas(), Cleaner::kafka());
     let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
@@ -254,7 +253,7 @@ fn measure(name: &str, source: &Path, rounds: usize) {
     println!("| | peak MB | {our:.0} | {their:.0} | {:.2} |", their / our);
 }
 
-/// `median (min-max)`
+/// Formats values as `median (min-max)`.
 fn spread(values: &[f64]) -> String {
     let low = values.iter().copied().fold(f64::INFINITY, f64::min);
     let high = values.iter().copied().fold(0.0, f64::max);

@@ -1,11 +1,11 @@
-//! Barnabas and Apache Kafka on this machine, interleaved, in one table.
+//! Benchmarks a single Barnabas broker against Apache Kafka on this machine.
 //!
-//! `cargo run --profile dist -p tests --bin compare -- [rounds] [barnabas|kafka] [ssl] [scenario]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. Each scenario runs on one
-//! broker, then at once on the other, so that both see the same machine; the table shows medians
-//! with the spread. CPU is the broker's own, per GB of batches or request. With the name of a
-//! broker only that one runs; `scenario` is a part of a scenario's name: only those run. With `ssl` both are
-//! spoken to by TLS, with the same certificate.
+//! Run `cargo build --profile dist -p broker` and `tests/java/fetch-jars`, then `cargo run --profile dist -p tests
+//! --bin compare -- [rounds] [barnabas|kafka] [ssl] [scenario]`.
+//!
+//! Each scenario runs on both brokers back to back, so that machine load affects them equally. The table shows medians
+//! and ranges. CPU is the broker's own, per GB or per request. A broker name runs only that broker, `scenario` selects
+//! scenarios by substring, and `ssl` uses TLS with the same certificate for both.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -45,17 +45,17 @@ const UNBATCHED: produce::Load = produce::Load {
     requests: 4_000,
 };
 const UNBATCHED_ALL: produce::Load = produce::Load { acks: -1, ..UNBATCHED };
-/// Kafka manages two thousand of these a second: this takes it ten seconds, and Barnabas long enough
-/// for its first requests not to count.
+/// Kafka handles 2,000 of these per second, so this takes it ten seconds. It is also long enough to amortize the
+/// warm-up of Barnabas.
 const UNBATCHED_SYNCED: produce::Load = produce::Load { requests: 500, ..UNBATCHED_ALL };
 
-/// More than one scenario writes.
+/// More than any scenario writes.
 const TOUCHED_MIB: usize = 1200;
 
 type Run = fn(&Broker<'_>, &'static str, &mut Figures);
 
-/// What is measured, in this order. Each works on the topic [`Broker::topic`] of its name, which is
-/// deleted after it, so that one scenario's data does not weigh on the next.
+/// The scenarios, in order. Each uses its own [`Broker::topic`], which is deleted afterwards so that its data does not
+/// affect the next one.
 const SCENARIOS: [(&str, Run); 6] = [
     ("produce 16 KiB batches of 100 B, acks=1", |broker, name, figures| {
         produce_bytes(broker, name, BATCHES_16K, figures);
@@ -97,13 +97,13 @@ struct Broker<'a> {
 }
 
 impl Broker<'_> {
-    /// A topic of this round alone, named like the scenario.
+    /// Returns a topic name that is unique to the scenario and round.
     fn topic(&self, scenario: &str) -> String {
         let legal = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         format!("{}-{}", scenario.chars().map(legal).collect::<String>(), self.round)
     }
 
-    /// Seconds of wall time and CPU seconds of the broker while `work` ran.
+    /// Runs `work` and returns its result, the wall time and the broker's CPU time, in seconds.
     fn timed<T>(&self, work: impl FnOnce() -> T) -> (T, f64, f64) {
         let (cpu, start) = (cpu_seconds(self.pid), Instant::now());
         let result = work();
@@ -182,9 +182,8 @@ fn start_kafka(properties: &[(&str, &str)], figures: &mut Figures) -> (Kafka, u3
     (kafka, pid)
 }
 
-/// Fills and frees the page cache that a scenario will need. A virtual machine's host takes free
-/// memory back, and the first touch of such a page costs the writer several times what writing it
-/// does: whoever comes first would pay for all.
+/// Fills and frees the page cache that a scenario needs. A VM host reclaims free memory, and the first touch of such a
+/// page costs several times more than the write, which would penalize the broker that runs first.
 fn touch_free_memory(directory: &std::path::Path) {
     let path = directory.join("touched");
     let mut file = std::fs::File::create(&path).expect("a directory that can be written");
@@ -195,13 +194,13 @@ fn touch_free_memory(directory: &std::path::Path) {
     std::fs::remove_file(&path).expect("the file exists");
 }
 
-/// What the command line asks for.
+/// The command line options.
 struct Asked {
     rounds: usize,
     barnabas: bool,
     kafka: bool,
     ssl: bool,
-    /// A part of the names of the scenarios to run.
+    /// Only scenarios whose name contains this text run.
     scenario: String,
 }
 
@@ -231,7 +230,7 @@ fn main() {
     let scheme = if asked.ssl { SSL } else { "" };
     let barnabas = asked.barnabas.then(|| start_barnabas(&node, &mut ours));
     let kafka = asked.kafka.then(|| start_kafka(&properties, &mut theirs));
-    // Round 0 warms the just-in-time compiler and the page cache, and does not count.
+    // Round 0 warms up the JIT compiler and the page cache, and is not counted.
     for round in 0..=asked.rounds {
         for (name, run) in SCENARIOS.iter().filter(|(name, _)| name.contains(&asked.scenario)) {
             let measure = |address: &str, pid: u32, is_kafka: bool, figures: &mut Figures| {

@@ -1,9 +1,10 @@
-//! Three Barnabas nodes and three of Apache Kafka on this machine, interleaved, in one table.
+//! Benchmarks a three-node Barnabas cluster against Apache Kafka on this machine.
 //!
-//! `cargo run --profile dist -p tests --bin compare_clusters -- [rounds] [barnabas|kafka]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. Every topic has a replica on
-//! each node; `acks=all` waits for two of them, as in a cluster that must lose nothing. CPU and
-//! memory are those of the three nodes together. Round 0 warms Kafka's compiler and does not count.
+//! Run `cargo build --profile dist -p broker` and `tests/java/fetch-jars`, then `cargo run --profile dist -p tests
+//! --bin compare_clusters -- [rounds] [barnabas|kafka]`.
+//!
+//! Topics have three replicas and `acks=all` requires two, as in a production cluster. CPU and memory are the totals of
+//! all three nodes. Round 0 warms up the JIT compiler and is not counted.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -27,10 +28,10 @@ const BATCHES_16K: Load = Load {
 const UNBATCHED: Load =
     Load { connections: 48, partitions: 12, records: 1, requests: 1_000, ..BATCHES_16K };
 
-/// Partitions of the topic that weighs on an idle cluster.
+/// The partition count for the idle measurement.
 const MANY: usize = 1_000;
 
-/// How long an idle cluster is watched.
+/// How long the idle cluster is measured.
 const IDLE: Duration = Duration::from_secs(20);
 
 /// A cluster under measurement.
@@ -50,14 +51,14 @@ impl Contestant {
         self.figures.add(name, "MB", memory);
     }
 
-    /// Seconds and CPU seconds that `work` took.
+    /// Runs `work` and returns its result, the wall time and the CPU time, in seconds.
     fn timed<T>(&self, work: impl FnOnce() -> T) -> (T, f64, f64) {
         let (cpu, start) = (self.cpu_seconds(), Instant::now());
         let result = work();
         (result, start.elapsed().as_secs_f64(), self.cpu_seconds() - cpu)
     }
 
-    /// One round of all loads.
+    /// Runs one round of all workloads.
     fn run(&mut self, round: usize) {
         let before = std::mem::take(&mut self.figures);
         self.batches(&format!("batches-{round}"));
@@ -93,7 +94,7 @@ impl Contestant {
         measured
     }
 
-    /// What a thousand partitions cost: until all serve, and when nothing happens.
+    /// Measures the cost of creating 1,000 partitions and of keeping them idle.
     fn many_partitions(&mut self) {
         let ((), wall, cpu) = self.timed(|| topic::create_replicated(&self.nodes, "many", MANY));
         let name = "create 1,000 partitions with 3 replicas";
@@ -153,7 +154,7 @@ fn main() {
     }
 }
 
-/// All nodes stop and start at once, with a thousand partitions.
+/// Measures a full cluster restart with 1,000 partitions.
 fn restart(cluster: &mut Cluster) {
     cluster.stop_together(&NODES);
     let started = Instant::now();

@@ -1,5 +1,5 @@
-//! The longest time without an acknowledged record when nodes are killed, stopped or restarted under an
-//! idempotent producer (librdkafka) with acks=all.
+//! Benchmarks failover: the longest gap between acknowledgements that an idempotent librdkafka producer with `acks=all`
+//! sees while nodes are killed, stopped or restarted.
 //!
 //!     cargo run --release -p tests --bin failover [ROUNDS]
 
@@ -15,13 +15,13 @@ use tests::topics::create_topic;
 
 const TOPIC: &str = "failover";
 
-/// Acknowledged before anything happens, so that the producer is at its pace.
+/// The number of records acknowledged before the fault, so that the producer is at full speed.
 const WARM: usize = 5_000;
 
-/// How long a cluster is watched at least. A longer silence is waited for.
+/// The minimum observation time. It is extended until acknowledgements resume.
 const WATCHED: Duration = Duration::from_secs(5);
 
-/// What happens to a cluster.
+/// Injects a fault into a cluster.
 type Strike = fn(&mut Cluster);
 
 const STRIKES: [(&str, Strike); 5] = [
@@ -51,7 +51,7 @@ fn leader(cluster: &Cluster) -> i32 {
     cluster.leader(TOPIC, 0, -1)
 }
 
-/// Seconds without an acknowledged record.
+/// Returns the longest gap between acknowledgements, in seconds.
 fn silence(strike: Strike) -> f64 {
     let mut cluster = Cluster::start(&[(REDIRECT_KEY, "3000")]);
     let bootstrap = cluster.bootstrap();

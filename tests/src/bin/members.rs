@@ -1,5 +1,5 @@
-//! A thousand members that join a group of the newer consumer protocol at once, until each has its part of a thousand
-//! partitions; the same when half of them leave.
+//! Benchmarks a consumer group (KIP-848): the time until 1,000 members that join at once share 1,000 partitions, and
+//! the same after half of them leave.
 //!
 //!     cargo run --profile dist -p tests --bin members [COUNT]
 
@@ -22,10 +22,10 @@ use tests::member::Member;
 const GROUP: &str = "many";
 const TOPIC: &str = "many";
 
-/// What a member has, and in which epoch.
+/// A member's epoch and assigned partitions.
 type Part = Mutex<(i32, Vec<i32>)>;
 
-/// Lives as long as its number is below that of those who stay.
+/// Runs a member while its number is below `staying`, then leaves the group.
 fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
     let mut client = Client::connect(bootstrap);
     let mut member = Member::new(GROUP, &format!("member-{number}"), TOPIC);
@@ -33,7 +33,7 @@ fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
         let answer = member.beat(&mut client);
         *part.lock().expect("the lock is not poisoned") =
             (member.epoch, member.partitions().collect());
-        // Who has been told what it has says at once that it does.
+        // A new assignment is acknowledged immediately.
         if answer.assignment.is_none() {
             let interval_ms = u64::try_from(answer.heartbeat_interval_ms).expect("a time");
             park_timeout(Duration::from_millis(interval_ms));
@@ -42,7 +42,7 @@ fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
     let _ = client.call(1, &Request { member_epoch: -1, ..member.request() });
 }
 
-/// Whether all partitions are read, each by one, and everybody has as many.
+/// Returns whether all members have the same epoch and an equal, disjoint share of all partitions.
 fn is_settled(parts: &[Part], partitions: usize) -> bool {
     let (mut epochs, mut read) = (BTreeSet::new(), BTreeSet::new());
     let is_full = parts.iter().all(|part| {

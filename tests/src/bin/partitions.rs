@@ -1,5 +1,5 @@
-//! What many partitions cost one node: until they serve, when nothing happens, and when all of
-//! them have been written to; to stop it, and to start it after that and after a `kill -9`.
+//! Measures the cost of many partitions on one node: creation, idle load, writing to all of them, shutdown, and startup
+//! after a clean shutdown and after `kill -9`.
 //!
 //!     cargo run --release -p tests --bin partitions [COUNT [SECONDS IDLE]]
 
@@ -13,7 +13,7 @@ use tests::load::measure::{cpu_seconds, cpu_seconds_of_ended, resident_mb};
 use tests::load::produce::{self, Load};
 use tests::load::topic;
 
-/// How long the idle node is watched, unless it is said.
+/// Default time for which the idle node is measured.
 const IDLE_SECONDS: usize = 20;
 
 const TOPIC: &str = "many";
@@ -43,7 +43,7 @@ fn main() {
     stop(start("start after kill -9", &node));
 }
 
-/// Has four records written to each partition.
+/// Writes four records to each partition.
 fn write_all(name: &str, acks: i16, count: usize, node: &Node) {
     let load = Load {
         connections: 4,
@@ -75,7 +75,7 @@ fn start(what: &str, node: &Node) -> Barnabas {
     broker
 }
 
-/// Prints memory, descriptors, and the part of a core that the node takes while it is idle.
+/// Prints the idle node's CPU usage, memory and file descriptors.
 fn report(state: &str, broker: &mut Barnabas, node: &Node, idle: Duration) {
     let pid = broker.process().pid();
     let before = cpu_seconds(pid);

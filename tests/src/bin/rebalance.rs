@@ -1,9 +1,8 @@
 //! Measures how long a group takes to resume consuming after a member joins or leaves. It runs Java consumers
 //! with default settings against Barnabas and Apache Kafka in turn.
 //!
-//! `cargo run --profile dist -p tests --bin rebalance -- [rounds] [barnabas|kafka] [consumer|classic]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. `tests/java/Rebalance.java` says what the
-//! members do.
+//! Run `cargo run --profile dist -p tests --bin rebalance -- [rounds] [barnabas|kafka] [consumer|classic]` after `cargo
+//! build --profile dist -p broker` and `tests/java/fetch-jars`. `tests/java/Rebalance.java` implements the members.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -16,10 +15,10 @@ use tests::kafka::Kafka;
 use tests::load::figures::{Figures, print_table};
 use tests::tool::output_of;
 
-/// Members that join and leave in each round.
+/// Number of members that join and leave in each round.
 const GUESTS: &str = "3";
 
-/// Protocol, what happens, and both in the table.
+/// The protocol, the event and its label in the table.
 const EVENTS: [(&str, &str, &str); 4] = [
     ("consumer", "joins", "`consumer`: a member joins"),
     ("consumer", "leaves", "`consumer`: a member leaves"),

@@ -1,4 +1,4 @@
-//! How long a node takes to serve again after `kill -9`, with much written and the page cache warm.
+//! Measures the startup time after `kill -9`, with a lot of data and a warm page cache.
 //!
 //!     cargo run --release -p tests --bin restart [GIGABYTES [PARTITIONS [ROUNDS]]]
 
@@ -13,7 +13,7 @@ use tests::load::topic;
 
 const TOPIC: &str = "much";
 const CONNECTIONS: usize = 4;
-/// With 149 records of 100 bytes: what fits into the default `batch.size` of a producer.
+/// Size of 149 records of 100 bytes, which fill a producer's default `batch.size`.
 const BATCH_BYTES: usize = 16_500;
 
 fn main() {

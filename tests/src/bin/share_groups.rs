@@ -1,11 +1,11 @@
-//! How many small records a second the members of a share group accept, of Barnabas and of Apache Kafka on this
-//! machine, interleaved, in one table.
+//! Measures share group throughput for small records, in interleaved rounds against Barnabas and Apache Kafka.
 //!
-//! `cargo run --profile dist -p tests --bin share_groups -- [rounds] [barnabas|kafka] [raw|java]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. The records are there before
-//! the members come. These fetch as Java's share consumer does by default: up to 500 records at a time, which they
-//! accept with the next fetch. The raw members cost little themselves; Java's take most of the machine. At the end:
-//! how late a released record comes after its pause, which Kafka does not have.
+//! Run `cargo run --profile dist -p tests --bin share_groups -- [rounds] [barnabas|kafka] [raw|java]` after `cargo
+//! build --profile dist -p broker` and `tests/java/fetch-jars`.
+//!
+//! The records are produced before the members join. Like Java's share consumer by default, members fetch up to 500
+//! records and accept them with the next fetch. The raw members are cheap, while Java's use most of the machine. A
+//! final step measures how late a released record is redelivered after its backoff, a feature that Kafka lacks.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -28,7 +28,7 @@ use tests::tool::output_of;
 const MEMBERS: u8 = 4;
 const PARTITIONS: usize = 4;
 
-/// What the members accept in one round.
+/// The records that the raw members consume in one round.
 const LOAD: produce::Load = produce::Load {
     connections: 4,
     in_flight: 5,
@@ -39,10 +39,10 @@ const LOAD: produce::Load = produce::Load {
     requests: 8_000,
 };
 
-/// What Java's members accept in one round: enough for their compiler to have done its work early on.
+/// Number of records that the Java members consume in one round. It is large enough to hide JIT warm-up.
 const JAVA_RECORDS: usize = 5_000_000;
 
-/// Seconds until the members have had so many records.
+/// Returns the seconds until the members have consumed this many records.
 fn take_all(members: &mut [ShareMember], records: u64) -> f64 {
     let (taken, ended) = (AtomicU64::new(0), OnceLock::new());
     let begun = Instant::now();
@@ -52,7 +52,7 @@ fn take_all(members: &mut [ShareMember], records: u64) -> f64 {
                 while taken.load(Relaxed) < records {
                     taken.fetch_add(acquired(&member.fetch(Acknowledge::Accept)), Relaxed);
                 }
-                // The others wait for records that do not come.
+                // Only the first member to finish counts, because the others block in an empty fetch.
                 ended.get_or_init(|| begun.elapsed());
             });
         }
@@ -128,7 +128,7 @@ fn main() {
     let node = Node::new();
     let mut barnabas = asked("barnabas", "kafka").then(|| node.start());
     let kafka = asked("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
-    // Round 0 warms the just-in-time compiler, and does not count.
+    // Round 0 warms up the JIT compiler and is discarded.
     for round in 0..=rounds {
         let mut warm_up = Figures::default();
         if let Some(broker) = &mut barnabas {

@@ -1,10 +1,10 @@
-//! What transactional ids cost that nobody uses any more: the memory, and the time until all are known again
-//! after `kill -9`. Flink takes a new one for each checkpoint.
+//! Measures the cost of idle transactional IDs: their memory, and the time to load them after `kill -9`. Flink uses a
+//! new ID for each checkpoint.
 //!
 //!     cargo run --release -p tests --bin transactional_ids [COUNT]
 //!
-//! Their records are written into `__transaction_state` in large batches, as Kafka's admin client may:
-//! millions of producers would take an hour to begin.
+//! The records are written directly to `__transaction_state` in large batches, which Kafka's admin client ID permits.
+//! Initializing millions of producers would take an hour.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
@@ -22,18 +22,18 @@ use tests::load::measure::{cpu_seconds, peak_resident_mb, resident_mb};
 use tests::load::transactions::{Producer, Way};
 use tests::load::wire::{Connection, Out};
 
-/// Of `__transaction_state`, unless it is said.
+/// The default partition count of `__transaction_state`.
 const PARTITIONS: usize = 50;
 const BATCH_RECORDS: i32 = 5_000;
 
-/// So many ids lie in all partitions.
+/// Number of IDs to query, which is enough to cover all partitions.
 const ASKED: usize = 1000;
 
 fn main() {
     let count = std::env::args().nth(1).map_or(5_000_000, |word| word.parse().expect("a number"));
     let node = Node::new();
     let mut broker = node.start();
-    // Who asks for a coordinator has its topic made.
+    // The first FindCoordinator request creates the internal topic.
     let _first = Producer::new(&node.bootstrap(), "first", Way::Told);
     report("no ids", &mut broker);
     write(&node.bootstrap(), count);
@@ -52,14 +52,14 @@ fn id(number: usize) -> String {
     format!("sink-0-checkpoint-{number}")
 }
 
-/// Where Kafka keeps an id: Java's hash of it, of which the sign is dropped.
+/// Returns Kafka's partition for an ID, from the absolute value of its Java hash code.
 fn partition_of(id: &str) -> usize {
     let hash =
         id.bytes().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     hash.unsigned_abs() as usize % PARTITIONS
 }
 
-/// Writes the record of a producer that has begun under each id.
+/// Writes the state of an initialized producer for each ID.
 fn write(bootstrap: &str, count: usize) {
     let value = TransactionLogValue {
         producer_id: 1_000_000,
@@ -112,7 +112,7 @@ fn wait_until_known(bootstrap: &str, asked: usize) {
         one.error_code == ErrorCode::None.code()
     };
     while !client.call(0, &request).transaction_states.iter().all(is_known) {
-        // Nothing tells a client that a coordinator has loaded; asking without pause would be a load.
+        // Clients cannot be notified when loading ends, so poll with a pause to keep the load low.
         std::thread::sleep(Duration::from_millis(20));
     }
 }

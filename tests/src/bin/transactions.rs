@@ -1,10 +1,11 @@
-//! Transactions a second, of Barnabas and of Apache Kafka on this machine, interleaved, in one table.
+//! Measures transaction throughput, in interleaved rounds against Barnabas and Apache Kafka.
 //!
-//! `cargo run --profile dist -p tests --bin transactions -- [rounds] [barnabas|kafka]`, after
-//! `cargo build --profile dist -p broker` and `tests/java/fetch-jars`. Each producer has a connection of its
-//! own, writes five records of 100 bytes to each of two partitions with `acks=all`, commits, and does the
-//! same again: as Java's clients since 4.0 do, and as librdkafka and older ones, which first tell the coordinator
-//! where they will write.
+//! Run `cargo run --profile dist -p tests --bin transactions -- [rounds] [barnabas|kafka]` after `cargo build --profile
+//! dist -p broker` and `tests/java/fetch-jars`.
+//!
+//! Each producer has its own connection. It repeatedly writes five 100-byte records to each of two partitions with
+//! `acks=all` and commits. Partitions are added implicitly, as by Java clients since 4.0, or with AddPartitionsToTxn,
+//! as by librdkafka and older clients.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
@@ -18,7 +19,7 @@ use tests::load::measure::{child_of, cpu_seconds, median};
 use tests::load::topic;
 use tests::load::transactions::{Producer, Size, Way};
 
-/// What is measured: so many producers at a time.
+/// The scenarios: a label, the number of concurrent producers and the transaction protocol.
 const LOADS: [(&str, usize, Way); 4] = [
     ("1 producer", 1, Way::Implied),
     ("100 producers", 100, Way::Implied),
@@ -26,17 +27,16 @@ const LOADS: [(&str, usize, Way); 4] = [
     ("100 producers that add partitions", 100, Way::Told),
 ];
 
-/// For so long each time.
+/// Duration of each scenario.
 const LASTS: Duration = Duration::from_secs(5);
 
 const PARTITIONS: usize = 12;
 const SIZE: Size = Size { records: 5, record_bytes: 100 };
 
-/// The seconds that each transaction of a producer took, from its beginning until its commit was
-/// answered.
+/// Returns the duration in seconds of each of a producer's transactions, from its start to the commit response.
 fn produce(mut producer: Producer, topic: &str, number: usize, start: &Barrier) -> Vec<f64> {
     let partitions = [number, number + 1].map(|index| (index % PARTITIONS) as i32);
-    // The first one finds out what is new to the broker.
+    // The first transaction is a warm-up.
     producer.transaction(topic, &partitions, SIZE);
     start.wait();
     let (begun, mut took) = (Instant::now(), Vec::new());
@@ -75,7 +75,7 @@ fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
         figures.add(name, "transactions/s", count / wall);
         figures.add(name, "ms", median(&took) * 1e3);
         figures.add(name, "cpu-us/transaction", cpu[0] * 1e6 / count);
-        // They share the machine with the broker.
+        // The clients share the machine with the broker.
         figures.add(name, "clients' cpu-us/transaction", cpu[1] * 1e6 / count);
     }
 }
@@ -90,7 +90,7 @@ fn main() {
     let node = Node::new();
     let mut barnabas = asked("barnabas", "kafka").then(|| node.start());
     let kafka = asked("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
-    // Round 0 warms the just-in-time compiler, and does not count.
+    // Round 0 warms up the JIT compiler and is discarded.
     for round in 0..=rounds {
         let mut warm_up = Figures::default();
         if let Some(broker) = &mut barnabas {

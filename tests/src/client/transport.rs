@@ -1,4 +1,4 @@
-//! The wire client's end of a connection, in plain text or encrypted.
+//! The wire client's plaintext or TLS connection.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -18,7 +18,7 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    /// The handshake happens when the first bytes are sent.
+    /// The TLS handshake happens on the first write.
     pub(super) fn new(socket: TcpStream, access: Option<&Access>) -> io::Result<Self> {
         let Some(access) = access.filter(|access| access.authority.is_some()) else {
             return Ok(Self::Plain(socket));

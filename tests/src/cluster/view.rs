@@ -1,4 +1,4 @@
-//! What the nodes say of their cluster: who leads, who is in sync, who coordinates, and how they are.
+//! Queries of the cluster's state: leaders, ISRs, coordinators and health.
 
 use std::process::Command;
 
@@ -12,23 +12,23 @@ use crate::client::ask_as;
 use crate::environment::barnabas_binary;
 use crate::tool::{Answer, output_of};
 
-/// A node that has not answered a health check by then does not, in milliseconds.
+/// Timeout of a health check, in milliseconds.
 const HEALTH_TIMEOUT: &str = "500";
 
 impl Cluster {
-    /// What `barnabas health` says of a node, as its container asks it.
+    /// Returns whether `barnabas health` succeeds for a node, as in its container's health check.
     #[must_use]
     pub fn is_alive(&self, id: i32) -> bool {
         health(&["--bootstrap", &self.member(id).controller])
     }
 
-    /// What `barnabas health --ready` says of a node.
+    /// Returns whether `barnabas health --ready` succeeds for a node.
     #[must_use]
     pub fn is_ready(&self, id: i32) -> bool {
         health(&["--ready", "--bootstrap", &self.bootstrap_of(id)])
     }
 
-    /// What `barnabas cluster status` says, asked with these words besides.
+    /// Runs `barnabas cluster status` with these extra arguments.
     #[must_use]
     pub fn status(&self, words: &str) -> Answer {
         let mut command = Command::new(barnabas_binary());
@@ -36,7 +36,7 @@ impl Cluster {
         output_of(command.args(words.split_whitespace()), "")
     }
 
-    /// What a node says of all nodes and topics, or of one topic. `None` when it does not answer.
+    /// Returns a node's Metadata response for all topics or one topic, or `None` if it does not respond.
     #[must_use]
     pub fn metadata(&self, id: i32, topic: Option<&str>) -> Option<metadata::Response> {
         let topics = topic.map(|name| {
@@ -47,11 +47,11 @@ impl Cluster {
         self.ask(id, 12, &request)
     }
 
-    /// Waits until every node runs, knows the two others, and votes, and every replica of every
-    /// partition is in sync: then any one node may be lost.
+    /// Waits until all nodes are registered voters and all replicas are in sync. The cluster can then tolerate the loss
+    /// of any one node.
     pub fn wait_until_whole(&self) {
         for id in NODES {
-            // One that has lost its disk votes a moment after it serves.
+            // A node that lost its disk becomes a voter shortly after it is ready.
             wait_until(&format!("all nodes vote, as node {id} sees it"), || {
                 let said = self.quorum(id)?;
                 let all_vote = said.current_voters.len() == NODES.len();
@@ -65,7 +65,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until no other node counts this one among the brokers any more.
+    /// Waits until no other running node lists this one as a broker.
     pub fn wait_until_missed(&self, id: i32) {
         for other in self.running().filter(|other| *other != id) {
             wait_until(&format!("node {other} sees node {id} as fenced"), || {
@@ -75,7 +75,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node sees that a replica is not in sync any more.
+    /// Waits until a node reports an under-replicated or leaderless partition.
     pub fn wait_until_harmed(&self, id: i32) {
         wait_until(&format!("node {id} sees an under-replicated partition"), || {
             let said = self.metadata(id, None)?;
@@ -84,8 +84,8 @@ impl Cluster {
         });
     }
 
-    /// Waits until the nodes that run agree on a leader of the partition that is not `other`, and
-    /// returns it. `other` is a node that was lost, or -1.
+    /// Waits until the running nodes agree on a partition leader other than `other`, and returns it. `other` is a lost
+    /// node, or -1.
     #[must_use]
     pub fn leader(&self, topic: &str, partition: usize, other: i32) -> i32 {
         self.agreed(&format!("a leader of {topic}-{partition} other than {other}"), |id| {
@@ -97,7 +97,7 @@ impl Cluster {
         })
     }
 
-    /// The same for the active controller.
+    /// Like [`Cluster::leader`], for the active controller.
     #[must_use]
     pub fn active_controller(&self, other: i32) -> i32 {
         self.agreed(&format!("an active controller other than {other}"), |id| {
@@ -110,7 +110,7 @@ impl Cluster {
         ask_as(self.access.as_ref(), &self.bootstrap_of(id), version, request)
     }
 
-    /// The metadata quorum as a node describes it. `None` when it does not answer.
+    /// Returns a node's description of the metadata quorum, or `None` if it does not respond.
     #[must_use]
     pub fn quorum(&self, id: i32) -> Option<describe_quorum::ResponsePartitionData> {
         let partitions = vec![describe_quorum::RequestPartitionData { partition_index: 0 }];
@@ -120,7 +120,7 @@ impl Cluster {
         said.topics.into_iter().next()?.partitions.into_iter().next()
     }
 
-    /// The same for the coordinator of a group.
+    /// Like [`Cluster::leader`], for the coordinator of a group.
     #[must_use]
     pub fn coordinator(&self, group: &str, other: i32) -> i32 {
         let coordinator_keys = vec![group.into()];
@@ -133,7 +133,7 @@ impl Cluster {
         })
     }
 
-    /// What all running nodes answer, once it is the same.
+    /// Waits until `query` returns the same value for all running nodes, and returns it.
     fn agreed(&self, what: &str, answer: impl Fn(i32) -> Option<i32>) -> i32 {
         wait_until(what, || {
             let mut answers = self.running().map(&answer);

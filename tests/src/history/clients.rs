@@ -1,4 +1,4 @@
-//! Clients that write down what they are told, each on a thread of its own.
+//! Clients that record their observations, each on its own thread.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,26 +23,25 @@ use crate::process::PATIENCE;
 const PRODUCERS: u32 = 2;
 const CONSUMERS: usize = 2;
 
-/// How many records a producer hands over before it waits for events: a load that leaves the nodes
-/// time for their faults.
+/// Number of records that a producer sends between polls. It keeps the load low enough for the nodes to handle faults.
 const BURST: u64 = 5;
 
-/// How long a client waits for events in one go.
+/// Timeout of a single poll.
 pub(super) const TURN: Duration = Duration::from_millis(5);
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) bootstrap: String,
     pub(super) topic: String,
-    /// Where the topic is copied to.
+    /// The topic that the copier writes to.
     pub(super) copy: String,
     /// Acknowledged records of each partition.
     pub(super) acknowledged: Vec<AtomicU64>,
     /// Committed transactions of the producer, and of the copier.
     pub(super) committed: [AtomicU64; 2],
     pub(super) over: AtomicBool,
-    /// The newest offset of each partition, once nobody produces any more.
+    /// The last offset of each partition, set once the producers have stopped.
     pub(super) ends: OnceLock<BTreeMap<i32, i64>>,
 }
 
@@ -52,18 +51,18 @@ impl Shared {
     }
 }
 
-/// Producers, consumers and a member of a group on one topic, and who copies it to another.
+/// Producers, consumers and an offset committer on one topic, and a copier to a second topic.
 #[derive(Debug)]
 pub struct Clients {
     shared: Arc<Shared>,
-    /// Those that end when the load is over.
+    /// Clients that exit when the load stops.
     writers: Vec<JoinHandle<Vec<Told>>>,
-    /// Those that end when they have seen everything.
+    /// Clients that exit after reading everything.
     readers: Vec<JoinHandle<Vec<Told>>>,
 }
 
 impl Clients {
-    /// Starts them on two topics that exist, the second for a copy of the first.
+    /// Starts the clients on two existing topics: the source and its copy.
     #[must_use]
     pub fn start(bootstrap: &str, [topic, copied]: [&str; 2], partitions: usize) -> Self {
         let shared = Arc::new(Shared {
@@ -87,7 +86,8 @@ impl Clients {
         Self { shared, writers, readers }
     }
 
-    /// Waits until every partition has acknowledged so many more records, and transactions go on.
+    /// Waits for `more` acknowledged records on every partition, and for another transaction from both the producer and
+    /// the copier.
     pub fn wait_for_progress(&self, more: u64) {
         let wait = |what: &str, count: &AtomicU64, more| {
             let goal = count.load(Ordering::Relaxed) + more;
@@ -103,8 +103,7 @@ impl Clients {
         wait("transactions of a copier", copied, 1);
     }
 
-    /// Ends the load, lets the consumers see everything, and compares what all were told. Returns
-    /// the number of records, too.
+    /// Stops the load, waits for the consumers and checks the history. Returns the number of records and the anomalies.
     #[must_use]
     pub fn finish(self) -> (usize, Vec<Contradiction>) {
         self.shared.over.store(true, Ordering::Relaxed);
@@ -141,7 +140,7 @@ pub(super) fn value(payload: Option<&[u8]>) -> Value {
     Value { producer: producer.parse().expect("one"), number: number.parse().expect("one") }
 }
 
-/// Passes on what a producer is told.
+/// Forwards a producer's acknowledgements to a channel.
 pub(super) struct Acks(pub(super) Sender<Told>);
 
 impl ClientContext for Acks {}
@@ -183,7 +182,7 @@ fn produce(shared: &Shared, id: u32) -> Vec<Told> {
                 i32::try_from(number % shared.acknowledged.len() as u64).expect("a few");
             let payload = format!("{id}-{number}");
             let record = BaseRecord::<(), _>::to(&shared.topic).partition(partition);
-            // A full queue is the client's patience: the same number comes again.
+            // If the queue is full, the same number is retried.
             number += u64::from(producer.send(record.payload(&payload)).is_ok());
         }
         producer.poll(TURN);
@@ -194,13 +193,13 @@ fn produce(shared: &Shared, id: u32) -> Vec<Told> {
     notes
 }
 
-/// Reads all partitions from their beginnings until it has seen their ends.
+/// Reads all partitions from the start to their final offsets.
 fn consume(shared: &Shared, _id: u32) -> Vec<Told> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &shared.bootstrap)
         .set("group.id", "history-reader")
         .set("enable.auto.commit", "false")
-        // A consumer that is told that its position does not exist must not hide it.
+        // An out-of-range position must be reported, not silently reset.
         .set("auto.offset.reset", "error")
         .set("reconnect.backoff.max.ms", "200")
         .create()
@@ -231,13 +230,13 @@ fn consume(shared: &Shared, _id: u32) -> Vec<Told> {
             Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AutoOffsetReset))) => {
                 panic!("the position {read:?} of a consumer is out of range");
             }
-            // Brokers go and come.
+            // Errors are expected while brokers restart.
             Some(Err(_)) | None => {}
         }
     }
 }
 
-/// Commits offsets that rise, and asks for them.
+/// Commits increasing offsets and fetches them back.
 fn commit(shared: &Shared, _id: u32) -> Vec<Told> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &shared.bootstrap)
@@ -255,11 +254,11 @@ fn commit(shared: &Shared, _id: u32) -> Vec<Told> {
             notes.push(Told::Committed { partition: 0, offset: next });
         }
         if let Ok(found) = consumer.committed_offsets(position, PATIENCE) {
-            // An answer without an offset says that the group never committed.
+            // A response without an offset means that the group never committed.
             let offset = found.elements()[0].offset().to_raw().unwrap_or(-1);
             notes.push(Told::Committed { partition: 0, offset });
         }
-        // Serves the client's own events, and is a pause.
+        // Serve the client's events, and slow the loop down.
         let _ = consumer.poll(TURN);
     }
     notes

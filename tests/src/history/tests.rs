@@ -1,4 +1,4 @@
-//! The checker finds each kind of contradiction, and none in a good history.
+//! Tests that the checker finds each kind of anomaly, and none in a valid history.
 
 use super::{Contradiction, Logs, Told, Value, contradictions, contradictions_of_copy};
 
@@ -8,7 +8,7 @@ fn value(number: u64) -> Value {
     Value { producer: 7, number }
 }
 
-/// A partition that holds these numbers from offset 0 on.
+/// Returns a partition with these numbers, starting at offset 0.
 fn log(numbers: &[u64]) -> Logs {
     Logs::from([(P, (0..).zip(numbers.iter().copied().map(value)).collect())])
 }

@@ -1,7 +1,6 @@
-//! Clients whose records count all together or not at all: a producer, and one that copies a topic and
-//! commits in the same transactions how far it is.
+//! Transactional clients: a producer, and a copier that commits its input offsets in the same transactions.
 //!
-//! Now and then their processes are gone in the middle of a transaction, and others begin in their place.
+//! They periodically simulate a crash in the middle of a transaction and restart with the same transactional ID.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,42 +18,42 @@ use super::clients::{Acks, Shared, TURN};
 use super::{Sent, Told, Value};
 use crate::process::PATIENCE;
 
-/// Records of a transaction.
+/// Number of records per transaction.
 const PRODUCED: u64 = 6;
 const COPIED_MAX: usize = 1_000;
 
-/// How long one call may take before it is made again ...
+/// Timeout of one call before it is retried.
 const CALL: Duration = Duration::from_secs(5);
 
-/// ... and all of them together, which ends before anybody else loses his patience: the client knows best
-/// what it waits for.
+/// Timeout across all retries. It is shorter than the harness's timeout, so that the client's more specific error is
+/// reported.
 const HANGS: Duration = Duration::from_secs(45);
 
-/// After so long a process that stands still is replaced.
+/// Time after which a stuck producer is replaced.
 const GIVEN_UP: Duration = Duration::from_secs(10);
 
-/// How long an abort may wait before it is served and asked again.
+/// Timeout of one abort call, after which deliveries are served and the abort is retried.
 const SERVED: Duration = Duration::from_millis(100);
 
-/// One transaction in so many is aborted, and after as many more a process dies.
+/// Number of commits between an abort and a crash, which alternate.
 const COMMITTED: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Commit,
     Abort,
-    /// The process is gone before it says anything.
+    /// The producer crashes without ending the transaction.
     Die,
 }
 
-/// How transactions end, in turn.
+/// Returns the repeating sequence of transaction endings.
 fn ends() -> impl Iterator<Item = End> {
     let committed = [End::Commit; COMMITTED];
     let turn = committed.into_iter().chain([End::Abort]).chain(committed).chain([End::Die]);
     turn.cycle()
 }
 
-/// What a producer knows of its transaction.
+/// The outcome of a transaction, as far as its producer knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Committed,
@@ -62,14 +61,14 @@ enum Outcome {
     Undecided,
 }
 
-/// A process with a transactional id, until it dies or is told that it cannot go on.
+/// One producer instance, until it crashes or gets a fatal error.
 struct Session {
     producer: Arc<BaseProducer<Acks>>,
     told: Receiver<Told>,
 }
 
 impl Session {
-    /// Begins in the place of the one before, whose open transaction is over then.
+    /// Starts a new instance, which fences the previous one and aborts its open transaction.
     fn begin(shared: &Shared, id: &str) -> Self {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -96,7 +95,7 @@ impl Session {
         self.producer.send(record).map_err(|(error, _)| error)
     }
 
-    /// Commits, or aborts what cannot be committed.
+    /// Commits, or aborts if the error requires it.
     fn commit(&self) -> Outcome {
         match persist("commit_transaction", || self.producer.commit_transaction(CALL)) {
             Ok(()) => Outcome::Committed,
@@ -109,7 +108,7 @@ impl Session {
 
     fn abort(&self) -> KafkaResult<Outcome> {
         let abort = || {
-            // What is aborted waits until its deliveries are served, which only this thread does.
+            // An abort waits until the delivery reports are served, which only this thread does.
             let _ = self.producer.flush(TURN);
             self.producer.abort_transaction(SERVED)
         };
@@ -117,7 +116,7 @@ impl Session {
     }
 }
 
-/// Does again what says that it may be done again.
+/// Retries `act` while it returns a retriable error.
 fn persist(what: &str, mut act: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
     let deadline = Instant::now() + HANGS;
     loop {
@@ -139,7 +138,7 @@ fn may_be_done_again(error: &KafkaError) -> bool {
     }
 }
 
-/// Produces to all partitions in transactions, which end in every way.
+/// Produces to all partitions in transactions that commit, abort or crash.
 pub(super) fn produce_in_transactions(shared: &Shared, producer: u32) -> Vec<Told> {
     let (mut number, mut notes) = (0, Vec::new());
     let mut ends = ends();
@@ -148,7 +147,7 @@ pub(super) fn produce_in_transactions(shared: &Shared, producer: u32) -> Vec<Tol
     while !shared.over.load(Ordering::Relaxed) {
         let end = ends.next().unwrap_or(End::Commit);
         let (sent, outcome) = transact(shared, &session, producer, &mut number, end);
-        // What a dead producer is told nobody hears.
+        // The acknowledgements of a crashed producer are discarded.
         let acknowledged = session.told.try_iter();
         match outcome {
             Outcome::Committed => {
@@ -165,13 +164,13 @@ pub(super) fn produce_in_transactions(shared: &Shared, producer: u32) -> Vec<Tol
             session = begin();
         }
     }
-    // Whatever is still open is over then.
+    // Initializing again aborts any open transaction.
     drop(session);
     let _ = begin();
     notes
 }
 
-/// One transaction: its records, and how it ended.
+/// Runs one transaction, and returns its records and outcome.
 fn transact(
     shared: &Shared,
     session: &Session,
@@ -188,7 +187,7 @@ fn transact(
         sent.push((partition, Value { producer, number: *number }));
         let payload = format!("{producer}-{number}");
         if session.send(&shared.topic, partition, payload.as_bytes()).is_err() {
-            // Committing or aborting says why.
+            // The commit or abort reports the error.
             break;
         }
     }
@@ -196,7 +195,7 @@ fn transact(
         End::Commit => session.commit(),
         End::Abort => session.abort().unwrap_or(Outcome::Undecided),
         End::Die => {
-            // Some of its records have arrived by then.
+            // Let some of its records reach the broker.
             let _ = session.producer.flush(TURN);
             Outcome::Aborted
         }
@@ -209,7 +208,7 @@ pub(super) fn copy(shared: &Shared, _id: u32) -> Vec<Told> {
     let mut notes = Vec::new();
     let mut ends = ends();
     let deadline = std::cell::OnceCell::new();
-    // One for all sessions: closing a consumer may wait for a coordinator that is away.
+    // All sessions share one consumer, because closing it can block on an unreachable coordinator.
     let consumer = consumer(shared);
     loop {
         let session = Session::begin(shared, "history-copier");
@@ -255,7 +254,7 @@ fn consumer(shared: &Shared) -> BaseConsumer {
         .expect("the consumer's configuration is valid")
 }
 
-/// Has the consumer go on where the copier's group stands.
+/// Assigns the consumer at the group's committed offsets, and returns them.
 fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
     let mut asked = TopicPartitionList::new();
     for partition in shared.partitions() {
@@ -273,7 +272,7 @@ fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
     };
     let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());
     for element in committed.elements() {
-        // Without an offset the group has never committed.
+        // A missing offset means that the group has never committed.
         let offset = element.offset().to_raw().filter(|offset| *offset >= 0).unwrap_or(0);
         let _ = next.insert(element.partition(), offset);
         let place = Offset::Offset(offset);
@@ -285,15 +284,15 @@ fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
 }
 
 fn read_some(consumer: &BaseConsumer) -> Vec<OwnedMessage> {
-    // Brokers go and come: an error is as good as nothing.
+    // Errors are expected while brokers restart, and count as no records.
     let read = || consumer.poll(TURN)?.ok().map(|message| message.detach());
     std::iter::from_fn(read).take(COPIED_MAX).collect()
 }
 
-/// Has the offsets count when the transaction is committed. `None`: this process does not get that done.
+/// Adds the offsets to the transaction. Returns `None` if this instance fails to do so.
 ///
-/// librdkafka may look for a coordinator that is gone until another broker goes, whatever the call's time
-/// (confluentinc/librdkafka#5511, #5456). A process that stands still so is given up, as operators do.
+/// librdkafka can wait for a dead coordinator regardless of the timeout, until another broker disconnects
+/// (confluentinc/librdkafka#5511, #5456). A stuck instance is abandoned, as an operator would restart it.
 fn send_offsets(
     session: &Session,
     offsets: TopicPartitionList,
@@ -307,7 +306,7 @@ fn send_offsets(
     sent.recv_timeout(GIVEN_UP).ok()?.ok()
 }
 
-/// Copies these in one transaction. Returns where the group stands then, if it is committed.
+/// Copies `messages` in one transaction. Returns the group's new offsets if it commits.
 fn copy_some(
     shared: &Shared,
     session: &Session,
@@ -329,7 +328,7 @@ fn copy_some(
     send_offsets(session, offsets, consumer.group_metadata()?)?;
     match end {
         End::Commit => (session.commit() == Outcome::Committed).then_some(stands),
-        // Whoever comes next begins where the group stands.
+        // The next session resumes from the committed offsets.
         End::Abort => session.abort().ok().and(None),
         End::Die => None,
     }

@@ -3,18 +3,18 @@
 use super::{ELR_OFF, Kafka, PRODUCTION, StoppedKafka, features, format, run};
 use crate::ports::free_port;
 
-/// The nodes, with ids from 1 on.
+/// A running three-node Kafka cluster, with node IDs from 1.
 #[derive(Debug)]
 pub struct ThreeKafkas {
     nodes: Vec<Kafka>,
 }
 
 impl ThreeKafkas {
-    /// Formats three directories, starts brokers like those of `kafka-server-start.sh` at once, and
-    /// waits until all serve. These keys are set besides what people write for three nodes.
+    /// Formats and starts three nodes with the JVM options of `kafka-server-start.sh`, and waits until all are ready.
+    /// `properties` extends a typical three-node configuration.
     ///
     /// # Panics
-    /// When Kafka cannot be formatted or started.
+    /// If Kafka cannot be formatted or started.
     #[must_use]
     pub fn start_like_production(properties: &[(&str, &str)]) -> Self {
         let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_port(), free_port())).collect();
@@ -34,7 +34,7 @@ impl ThreeKafkas {
         Self { nodes: started }
     }
 
-    /// The nodes, in the order of their ids.
+    /// Returns the nodes, ordered by ID.
     #[must_use]
     pub fn nodes(&self) -> &[Kafka] {
         &self.nodes
@@ -49,7 +49,7 @@ fn formatted(
 ) -> StoppedKafka {
     let (id, replicas) = (id.to_string(), "3");
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
-    // What stands later in the file holds.
+    // Later keys in the file override earlier ones.
     let mut all = vec![
         ("node.id", id.as_str()),
         ("listeners", &listeners),

@@ -3,7 +3,7 @@
 use crate::load::wire::{Connection, Out};
 use protocol_codec::records::BatchHeader;
 
-/// Reads partitions `0..partitions`, one connection each, and returns the bytes of all batches.
+/// Reads partitions `0..partitions` with one connection each, and returns the total size of the batches.
 #[must_use]
 pub fn run(bootstrap: &str, topic: &str, partitions: usize, partition_max_bytes: i32) -> usize {
     std::thread::scope(|scope| {

@@ -1,10 +1,10 @@
-//! Figures of Barnabas and of Apache Kafka, side by side.
+//! Benchmark results of Barnabas and Apache Kafka, side by side.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints")]
 
 use crate::load::measure::median;
 
-/// One measured figure.
+/// The samples of one measurement.
 #[derive(Debug)]
 struct Figure {
     name: &'static str,
@@ -12,12 +12,12 @@ struct Figure {
     values: Vec<f64>,
 }
 
-/// What was measured of one contestant, in the order they were first measured.
+/// The measurements of one broker, in the order in which they were first added.
 #[derive(Debug, Default)]
 pub struct Figures(Vec<Figure>);
 
 impl Figures {
-    /// One more value of a figure.
+    /// Adds a sample to a measurement.
     pub fn add(&mut self, name: &'static str, unit: &'static str, value: f64) {
         match self.0.iter_mut().find(|figure| figure.name == name && figure.unit == unit) {
             Some(figure) => figure.values.push(value),
@@ -25,7 +25,7 @@ impl Figures {
         }
     }
 
-    /// All values of other figures, measured later.
+    /// Adds all samples of `later`.
     pub fn extend(&mut self, later: Self) {
         for Figure { name, unit, values } in later.0 {
             values.into_iter().for_each(|value| self.add(name, unit, value));
@@ -37,7 +37,7 @@ impl Figures {
     }
 }
 
-/// Prints medians with their spread, and ratios: one row a figure, in the order in which they were measured first.
+/// Prints a Markdown table with the median, range and ratio of each measurement.
 pub fn print_table(ours: &Figures, theirs: &Figures) {
     println!("| what | unit | Barnabas | Kafka 4.4.0 | ratio |\n|---|---|---|---|---|");
     let rows = if ours.0.is_empty() { theirs } else { ours };
@@ -51,7 +51,7 @@ pub fn print_table(ours: &Figures, theirs: &Figures) {
     }
 }
 
-/// `median (min-max)`
+/// Formats the samples as `median (min-max)`.
 fn spread(figure: Option<&Figure>) -> String {
     let Some(Figure { values, .. }) = figure else { return String::new() };
     let digits = if median(values) < 10.0 { 3 } else { 0 };

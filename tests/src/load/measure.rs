@@ -1,37 +1,36 @@
-//! What a process costs, read from /proc.
+//! Reads the CPU and memory usage of a process from `/proc`.
 
 use std::path::PathBuf;
 
-/// CPU seconds that the process has used so far, user and system.
+/// Returns the user and system CPU seconds that the process has used.
 #[must_use]
 pub fn cpu_seconds(pid: u32) -> f64 {
     seconds(&format!("/proc/{pid}/stat"), 11)
 }
 
-/// The same of all processes that this one has started and seen end.
+/// Returns the CPU seconds of all child processes that have exited and been waited for.
 #[must_use]
 pub fn cpu_seconds_of_ended() -> f64 {
     seconds("/proc/self/stat", 13)
 }
 
-/// The sum of two fields of a stat line, which count clock ticks; `skipped` fields lie between the
-/// name and them.
+/// Sums two clock tick fields of a stat line, as seconds. They follow the command name after `skipped` other fields.
 fn seconds(path: &str, skipped: usize) -> f64 {
     let stat = std::fs::read_to_string(path).expect("the process runs");
-    // The command name stands in parentheses and may hold blanks.
+    // The command name is in parentheses and may contain spaces.
     let after_name = stat.rsplit_once(')').expect("a stat line").1;
     let ticks = after_name.split_whitespace().skip(skipped).take(2);
     let ticks: f64 = ticks.map(|field| field.parse::<f64>().expect("ticks")).sum();
     ticks / rustix::param::clock_ticks_per_second() as f64
 }
 
-/// Resident memory in MB (10^6 bytes).
+/// Returns the resident memory in MB (10^6 bytes).
 #[must_use]
 pub fn resident_mb(pid: u32) -> f64 {
     memory_mb(pid, "VmRSS:")
 }
 
-/// The most resident memory that the process has had so far, in MB.
+/// Returns the peak resident memory in MB.
 #[must_use]
 pub fn peak_resident_mb(pid: u32) -> f64 {
     memory_mb(pid, "VmHWM:")
@@ -44,7 +43,7 @@ fn memory_mb(pid: u32, name: &str) -> f64 {
     kib * 1024.0 / 1e6
 }
 
-/// The process that a guarding shell holds.
+/// Returns the ID of a wrapper shell's child process.
 #[must_use]
 pub fn child_of(pid: u32) -> u32 {
     let path = PathBuf::from(format!("/proc/{pid}/task/{pid}/children"));
@@ -52,7 +51,7 @@ pub fn child_of(pid: u32) -> u32 {
     children.split_whitespace().next().expect("a child").parse().expect("a process id")
 }
 
-/// The middle value; of an even number of values the upper one of the two.
+/// Returns the median. For an even count it is the upper of the two middle values.
 #[must_use]
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();

@@ -3,37 +3,37 @@
 use crate::load::wire::{Connection, Out};
 use protocol_codec::records::BatchBuilder;
 
-/// One kind of produce load.
+/// The parameters of a produce load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub connections: usize,
     pub in_flight: usize,
     pub partitions: usize,
-    /// Bytes of a record's value.
+    /// Size of a record's value in bytes.
     pub record_size: usize,
-    /// Records of a batch, one batch a request.
+    /// Records per batch. Each request has one batch.
     pub records: usize,
     pub acks: i16,
-    /// Requests of each connection.
+    /// Requests per connection.
     pub requests: usize,
 }
 
-/// What a run of the load did.
+/// The totals of a load run.
 #[derive(Clone, Copy, Debug)]
 pub struct Done {
     pub requests: usize,
-    /// Bytes of all batches, as they lie in the log.
+    /// Total size of the batches in bytes, as stored in the log.
     pub bytes: usize,
 }
 
-/// Runs the load to its end. Every answer must be without error and with an offset that grows.
+/// Runs the load. Every response must succeed and have an increasing offset.
 #[must_use]
 pub fn run(bootstrap: &str, topic: &str, load: Load) -> Done {
     run_on(&[bootstrap.to_owned()], topic, load)
 }
 
-/// The same where several nodes lead the partitions in turn; partition 0 is the first one's. Each
-/// connection speaks to one of them.
+/// Like [`run`], for partitions that are led round-robin by `leaders`, starting with partition 0. Each connection goes
+/// to one leader.
 #[must_use]
 pub fn run_on(leaders: &[String], topic: &str, load: Load) -> Done {
     let batch = batch(load);

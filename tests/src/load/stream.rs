@@ -13,7 +13,7 @@ use rustls::{
 
 use crate::process::PATIENCE;
 
-/// What a broker's address begins with where it is to be spoken to by TLS.
+/// The address prefix that selects TLS.
 pub const SSL: &str = "ssl://";
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) enum Stream {
     Tls(Box<StreamOwned<ClientConnection, Socket>>),
 }
 
-/// Reads much at a time: `rustls` asks for 4 KiB, and the load would be one of system calls.
+/// A buffered socket. `rustls` reads 4 KiB at a time, so system calls would otherwise dominate the load.
 #[derive(Debug)]
 pub(super) struct Socket(BufReader<TcpStream>);
 
@@ -88,7 +88,7 @@ impl Write for Socket {
     }
 }
 
-/// A load is for whoever answers, with the cipher that Java and librdkafka agree on with either broker.
+/// Returns a config that accepts any server, with the cipher that Java and librdkafka negotiate with either broker.
 fn trusting() -> Arc<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)

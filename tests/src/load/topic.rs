@@ -1,23 +1,23 @@
-//! Topics of a load: made so that they serve, and deleted after it.
+//! Creates and deletes the topics of a load.
 
 use std::time::{Duration, Instant};
 
 use crate::load::wire::{Connection, Out};
 use crate::process::PATIENCE;
 
-/// Creates a topic and waits until all of its partitions serve: Kafka answers before they do.
+/// Creates a topic and waits until all partitions are online. Kafka responds before they are.
 pub fn create(bootstrap: &str, topic: &str, partitions: i32) {
     create_with(bootstrap, topic, partitions, &[]);
 }
 
-/// The same with configs of its own.
+/// Like [`create`], with topic configs.
 pub fn create_with(bootstrap: &str, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
     ask(bootstrap, topic, (partitions, 1), &[], configs);
     wait_until_served(bootstrap, topic, &(0..partitions).collect::<Vec<_>>());
 }
 
-/// Creates a topic with a replica on each of these nodes (id, address), which lead its partitions in
-/// turn: partition 0 is the first one's.
+/// Creates a topic with a replica on each of these nodes, given as ID and address. Leaders are assigned round-robin,
+/// starting with the first node.
 pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize) {
     let ids: Vec<i32> = nodes.iter().map(|(id, _)| *id).collect();
     let replicas = |partition: usize| {
@@ -34,7 +34,7 @@ pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize
     }
 }
 
-/// CreateTopics, with the numbers of partitions and of replicas, or with each partition's replicas.
+/// Sends CreateTopics, with either partition and replica counts or an explicit assignment.
 fn ask(
     bootstrap: &str,
     topic: &str,
@@ -68,18 +68,18 @@ fn ask(
     assert_eq!(answer.i16(), 0, "CreateTopics {topic}");
 }
 
-/// Waits until the node serves these partitions as their leader.
+/// Waits until the node leads these partitions.
 fn wait_until_served(address: &str, topic: &str, partitions: &[i32]) {
     let mut connection = Connection::open(address);
     let begun = Instant::now();
     while !all_serve(&mut connection, topic, partitions) {
         assert!(begun.elapsed() < PATIENCE, "{topic} did not come online");
-        // Nothing tells a client that a partition serves; asking without pause would be a load.
+        // Clients are not notified when a partition is online, so poll with a pause to keep the load low.
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Whether the node leads every one of these partitions: asks for the end of each log.
+/// Returns whether the node leads all of these partitions, according to ListOffsets.
 #[must_use]
 pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -> bool {
     let mut out = Out::request(2, 1);
@@ -101,7 +101,7 @@ pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -
     })
 }
 
-/// Deletes a topic, so that one round's data does not weigh on the next.
+/// Deletes a topic, so that one round's data does not affect the next.
 pub fn delete(bootstrap: &str, topic: &str) {
     let mut out = Out::request(20, 1);
     out.i32(1);

@@ -1,5 +1,5 @@
-//! A transactional producer that costs little itself and waits as clients do: for 20 ms when it is told
-//! that its last transaction is still being finished (librdkafka and Java's alike).
+//! A lightweight transactional producer. Like librdkafka and the Java client, it backs off for 20 ms while its previous
+//! transaction is still completing.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -9,20 +9,20 @@ use crate::coordinator::is_passing;
 use crate::process::PATIENCE;
 use crate::transactions;
 
-/// The pause of both clients before they try again.
+/// The retry backoff of both clients.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// In whose way partitions get into a transaction.
+/// How partitions are added to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// The client tells the coordinator first: librdkafka, and Java's clients before 4.0.
+    /// The client sends AddPartitionsToTxn first, as librdkafka and Java clients before 4.0 do.
     Told,
-    /// The partition's leader does when records come, and each transaction has its own epoch: Java's
+    /// The leader adds the partition on the first produce, and each transaction has its own epoch, as with Java clients
     /// since 4.0 (KIP-890).
     Implied,
 }
 
-/// The records of one transaction in each of its partitions.
+/// The records that one transaction writes to each partition.
 #[derive(Debug, Clone, Copy)]
 pub struct Size {
     pub records: usize,
@@ -37,7 +37,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Begins under a transactional id.
+    /// Connects and initializes the transactional ID.
     #[must_use]
     pub fn new(bootstrap: &str, transactional_id: &str, way: Way) -> Self {
         let mut client = Client::connect(bootstrap);
@@ -45,7 +45,7 @@ impl Producer {
         Self { client, way, known }
     }
 
-    /// Writes to these partitions, the same each time, and commits.
+    /// Writes to these partitions and commits. The partitions must be the same in every call.
     pub fn transaction(&mut self, topic: &str, partitions: &[i32], size: Size) {
         let Self { client, way, known } = self;
         let (produce, end) = if *way == Way::Told { (11, 4) } else { (12, 5) };
@@ -58,7 +58,7 @@ impl Producer {
     }
 }
 
-/// Does something again for as long as its error says that this helps.
+/// Retries `attempt` while its error code is transient.
 fn until_done(mut attempt: impl FnMut() -> i16) {
     let begun = Instant::now();
     loop {

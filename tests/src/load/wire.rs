@@ -1,10 +1,10 @@
-//! Frames by hand: requests are bytes, answers are read field by field.
+//! Hand-encoded frames. Requests are built as bytes, and responses are read field by field.
 
 use std::io::{BufReader, Read, Write};
 
 use crate::load::stream::Stream;
 
-/// Larger frames are sent by themselves.
+/// Size of the send buffer. Larger frames are written directly.
 const SENT_TOGETHER_BYTES: usize = 16 * 1024;
 
 /// Writes the protocol's primitive types.
@@ -12,13 +12,13 @@ const SENT_TOGETHER_BYTES: usize = 16 * 1024;
 pub struct Out(pub Vec<u8>);
 
 impl Out {
-    /// A frame's start: room for the length, then request header 1 with correlation id 0.
+    /// Starts a frame with a length placeholder and a version 1 request header with correlation ID 0.
     #[must_use]
     pub fn request(api_key: i16, version: i16) -> Self {
         Self::request_by("load", api_key, version)
     }
 
-    /// The same of a client that calls itself so.
+    /// Like [`FrameWriter::request`], with this client ID.
     #[must_use]
     pub fn request_by(client_id: &str, api_key: i16, version: i16) -> Self {
         let mut out = Self(vec![0; 4]);
@@ -45,7 +45,7 @@ impl Out {
         self.0.extend(value.to_be_bytes());
     }
 
-    /// An array's length, or another small number.
+    /// Writes an array length or another small number.
     pub fn count(&mut self, value: usize) {
         self.i32(i32::try_from(value).expect("a small number"));
     }
@@ -60,7 +60,7 @@ impl Out {
         self.0.extend(value);
     }
 
-    /// The finished frame.
+    /// Fills in the length and returns the frame.
     #[must_use]
     pub fn frame(mut self) -> Vec<u8> {
         let length = i32::try_from(self.0.len() - 4).expect("a small frame");
@@ -69,9 +69,8 @@ impl Out {
     }
 }
 
-/// A connection whose answers are read into one recycled buffer. As clients do that keep several
-/// requests in flight, it sends together what it has to send after all answers that are there: or
-/// the load would be one of the client's system calls.
+/// A connection that reads responses into one reused buffer. Like pipelining clients, it batches its requests until all
+/// available responses are consumed. Otherwise the client's system calls would dominate the load.
 #[derive(Debug)]
 pub struct Connection {
     reader: BufReader<Stream>,
@@ -80,17 +79,17 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// To `host:port`, or to `ssl://host:port`.
+    /// Connects to `host:port` or `ssl://host:port`.
     ///
     /// # Panics
-    /// When nobody listens.
+    /// If the connection fails.
     #[must_use]
     pub fn open(bootstrap: &str) -> Self {
         let reader = BufReader::with_capacity(256 * 1024, Stream::open(bootstrap));
         Self { reader, to_send: Vec::with_capacity(SENT_TOGETHER_BYTES), payload: Vec::new() }
     }
 
-    /// Sends a finished frame, at the latest when an answer is waited for.
+    /// Queues a frame. It is sent no later than the next wait for a response.
     pub fn send(&mut self, frame: &[u8]) {
         if self.to_send.len() + frame.len() > SENT_TOGETHER_BYTES {
             self.flush();
@@ -109,7 +108,7 @@ impl Connection {
         }
     }
 
-    /// Reads one answer: what follows the correlation id.
+    /// Reads one response and returns the bytes after the correlation ID.
     pub fn receive(&mut self) -> In<'_> {
         if self.reader.buffer().is_empty() {
             self.flush();
@@ -122,7 +121,7 @@ impl Connection {
         In(&self.payload[4..])
     }
 
-    /// Sends a frame and reads its answer.
+    /// Sends a frame and reads its response.
     pub fn call(&mut self, frame: &[u8]) -> In<'_> {
         self.send(frame);
         self.receive()

@@ -1,56 +1,56 @@
-//! How one client gets in, in the words of each client.
+//! A client's security settings, in the format of each client library.
 
 use std::path::PathBuf;
 
 use crate::tool::{self, Answer};
 
-/// What a client needs to be let in by a secured listener.
+/// The settings that a client needs to connect to a secured listener.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
     pub protocol: String,
-    /// Whom the client trusts, if there is TLS.
+    /// The trusted CA certificate, if TLS is used.
     pub authority: Option<PathBuf>,
-    /// Key and certificate, where the client shows one.
+    /// The client's key and certificate, for mutual TLS.
     pub certificate: Option<PathBuf>,
-    /// The user, where there is SASL.
+    /// The SASL credentials, if SASL is used.
     pub login: Option<Login>,
     /// Where `client.properties` is written.
     pub(super) directory: PathBuf,
 }
 
-/// A user who says his password.
+/// SASL credentials.
 #[derive(Clone, Debug)]
 pub struct Login {
     pub mechanism: String,
     pub user: String,
     pub password: String,
-    /// He is the id of a delegation token, and the password its secret.
+    /// The user is a delegation token ID, and the password is its HMAC.
     pub is_token: bool,
 }
 
 impl Access {
-    /// This client by another mechanism.
+    /// Sets the SASL mechanism.
     ///
     /// # Panics
-    /// When there is no SASL.
+    /// If SASL is not used.
     #[must_use]
     pub fn by(mut self, mechanism: &str) -> Self {
         mechanism.clone_into(&mut self.login.as_mut().expect("a SASL listener").mechanism);
         self
     }
 
-    /// This client with another password.
+    /// Sets the password.
     ///
     /// # Panics
-    /// When there is no SASL.
+    /// If SASL is not used.
     #[must_use]
     pub fn saying(mut self, password: &str) -> Self {
         password.clone_into(&mut self.login.as_mut().expect("a SASL listener").password);
         self
     }
 
-    /// This client with a delegation token.
+    /// Authenticates with a delegation token instead.
     #[must_use]
     pub fn with_token(mut self, id: &str, hmac: &str) -> Self {
         self.login = Some(Login {
@@ -62,7 +62,7 @@ impl Access {
         self
     }
 
-    /// The settings of Java's clients.
+    /// Returns the configs for Java clients.
     #[must_use]
     pub fn java(&self) -> Vec<(String, String)> {
         let mut settings = vec![("security.protocol", self.protocol.clone())];
@@ -81,10 +81,10 @@ impl Access {
         settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// A `client.properties` for Kafka's tools (`--command-config`).
+    /// Writes a properties file for the `--command-config` of Kafka's tools, and returns its path.
     ///
     /// # Panics
-    /// When the directory of the test is gone.
+    /// If the test's directory no longer exists.
     #[must_use]
     pub fn file(&self) -> PathBuf {
         let lines: Vec<String> =
@@ -104,7 +104,7 @@ impl Access {
         self.run_with_input(tool, bootstrap, words, "")
     }
 
-    /// Runs one of Kafka's tools as this client, with lines to read.
+    /// Runs one of Kafka's tools as this client, with text on its standard input.
     #[must_use]
     pub fn run_with_input(&self, tool: &str, bootstrap: &str, words: &str, input: &str) -> Answer {
         let file = self.file();
@@ -113,7 +113,7 @@ impl Access {
         tool::run_with_input(tool, &words, input)
     }
 
-    /// The settings of librdkafka.
+    /// Returns the configs for librdkafka.
     #[must_use]
     pub fn librdkafka(&self) -> Vec<(String, String)> {
         let mut settings = vec![("security.protocol", self.protocol.clone())];
@@ -132,7 +132,7 @@ impl Access {
         settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
-    /// The settings of librdkafka as words for [`kcat`](crate::tool::kcat).
+    /// Returns the librdkafka configs as arguments for [`kcat`](crate::tool::kcat).
     #[must_use]
     pub fn kcat(&self) -> String {
         let words = self.librdkafka().into_iter().map(|(key, value)| format!("-X {key}={value} "));
@@ -141,7 +141,7 @@ impl Access {
 }
 
 impl Login {
-    /// What Java's clients and nodes have in `sasl.jaas.config`, with these options besides.
+    /// Returns the `sasl.jaas.config` for Java clients and brokers, with these extra options.
     #[must_use]
     pub fn jaas(&self, options: &str) -> String {
         let module = match self.mechanism.as_str() {

@@ -1,5 +1,4 @@
-//! Certificates as operators have them: an authority of the test's own and what it issues, in every
-//! kind of file that clients and brokers read.
+//! A test certificate authority (CA) and its certificates, in every file format that clients and brokers read.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,31 +7,31 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use crate::tool::output_of;
 
-/// Opens every keystore and truststore.
+/// The password of every keystore and truststore.
 pub const STORE_PASSWORD: &str = "store-secret";
 
-/// By what names the nodes of a test are reached.
+/// The subject alternative names of the nodes.
 const HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Who vouches for the nodes and clients of a test.
+/// The CA that signs the certificates of a test's nodes and clients.
 #[derive(Debug)]
 pub struct Authority {
     directory: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-/// Somebody's certificate and key.
+/// A certificate and its key.
 #[derive(Clone, Debug)]
 pub struct Certificate {
-    /// The file without its extension.
+    /// The file path without an extension.
     stem: PathBuf,
 }
 
 impl Authority {
-    /// A new one, whose files lie in `directory`.
+    /// Creates a CA that stores its files in `directory`.
     ///
     /// # Panics
-    /// When the directory is not writable.
+    /// If the directory is not writable.
     #[must_use]
     pub fn new(directory: &Path) -> Self {
         let mut params = CertificateParams::default();
@@ -46,13 +45,13 @@ impl Authority {
         authority
     }
 
-    /// Its certificate: what clients and nodes trust.
+    /// Returns the path of the CA certificate.
     #[must_use]
     pub fn pem(&self) -> PathBuf {
         self.directory.join("ca.pem")
     }
 
-    /// Its certificate in a truststore of this type, `JKS` or `PKCS12`, made by keytool.
+    /// Returns a `JKS` or `PKCS12` truststore with the CA certificate, created by keytool.
     #[must_use]
     pub fn truststore(&self, store_type: &str) -> PathBuf {
         let store = self.directory.join(format!("ca.{store_type}"));
@@ -65,15 +64,15 @@ impl Authority {
         store
     }
 
-    /// The certificate that was issued to this name, or a new one.
+    /// Returns the certificate for this name, issuing one if necessary.
     #[must_use]
     pub fn certificate(&self, name: &str) -> Certificate {
         let certificate = Certificate { stem: self.directory.join(name) };
         if certificate.pem().exists() { certificate } else { self.issue(name) }
     }
 
-    /// A certificate with the subject `CN=<name>`, good for servers on this machine and for clients.
-    /// Issued again it has another key, in the same file.
+    /// Issues a certificate with the subject `CN=<name>`, valid for clients and for servers on this machine. Issuing it
+    /// again replaces the file and uses a new key.
     #[must_use]
     pub fn issue(&self, name: &str) -> Certificate {
         let mut params = CertificateParams::new(HOSTS.map(str::to_owned)).expect("host names");
@@ -81,17 +80,17 @@ impl Authority {
         self.issue_by(name, &params)
     }
 
-    /// A certificate with these parameters, in files called `name`.
+    /// Issues a certificate with these parameters, in files named `name`.
     ///
     /// # Panics
-    /// When the parameters make no certificate.
+    /// If the parameters are invalid.
     #[must_use]
     pub fn issue_by(&self, name: &str, params: &CertificateParams) -> Certificate {
         let key = KeyPair::generate().expect("the system has randomness");
         let issued = params.signed_by(&key, &self.issuer).expect("valid certificate parameters");
         let certificate = Certificate { stem: self.directory.join(name) };
         let text = key.serialize_pem() + &issued.pem() + &self.issuer.pem();
-        // In one step: brokers and clients may read it at any time.
+        // Replace the file atomically, because brokers and clients may read it at any time.
         let new = certificate.file("new");
         std::fs::write(&new, text).expect("the directory is writable");
         std::fs::rename(new, certificate.pem()).expect("the directory is writable");
@@ -104,13 +103,13 @@ impl Certificate {
         self.stem.with_extension(extension)
     }
 
-    /// The key and the chain in one file, as Kafka's PEM keystores have them.
+    /// Returns the path of the key and chain in one file, as in Kafka's PEM keystores.
     #[must_use]
     pub fn pem(&self) -> PathBuf {
         self.file("pem")
     }
 
-    /// A PKCS#12 keystore, made by openssl.
+    /// Creates a PKCS#12 keystore with openssl.
     #[must_use]
     pub fn pkcs12(&self) -> PathBuf {
         let store = self.file("p12");
@@ -121,7 +120,7 @@ impl Certificate {
         store
     }
 
-    /// A keystore in Java's old format, made by keytool.
+    /// Creates a JKS keystore with keytool.
     #[must_use]
     pub fn jks(&self) -> PathBuf {
         let store = self.file("jks");

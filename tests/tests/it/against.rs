@@ -1,4 +1,4 @@
-//! One scenario, two brokers: what Apache Kafka answers decides.
+//! The differential test harness: runs a scenario on Barnabas and on Apache Kafka and compares the transcripts.
 
 mod steps;
 
@@ -10,18 +10,16 @@ use tests::client::Client;
 use tests::kafka::Kafka;
 use tests::secured::AUTHORIZER;
 
-/// Differing lines that a failure shows.
+/// The maximum number of differing lines in a failure message.
 const DIFFERENCES_SHOWN: usize = 30;
 
-/// The Kafka that all scenarios of this test run share. Scenarios use names of their own for topics
-/// and groups, so they do not see each other.
+/// Returns the Kafka broker shared by all scenarios. Each scenario must use its own topic and group names.
 fn kafka() -> &'static Kafka {
     static KAFKA: OnceLock<Kafka> = OnceLock::new();
     KAFKA.get_or_init(|| Kafka::start(&[]))
 }
 
-/// Runs the scenario on a fresh Barnabas and on Kafka, with the bootstrap address of each, and
-/// asserts that the transcripts are equal.
+/// Runs `scenario` with the bootstrap address of a fresh Barnabas and of Kafka, and asserts equal transcripts.
 pub(crate) fn both(scenario: impl Fn(&str) -> String) {
     let node = Node::new();
     let broker = node.start();
@@ -30,13 +28,12 @@ pub(crate) fn both(scenario: impl Fn(&str) -> String) {
     assert_same(&ours, &scenario(&kafka().bootstrap()));
 }
 
-/// Asserts that Barnabas and Kafka have said the same.
+/// Asserts that the transcripts of Barnabas and Kafka are equal.
 pub(crate) fn assert_same(ours: &str, theirs: &str) {
     assert!(ours == theirs, "{}", differences(ours, theirs));
 }
 
-/// The same with a wire client: every request that the scenario asks through the session is noted
-/// with its answer.
+/// Like [`compare_with_kafka`], with a protocol-level [`Session`] that records the transcript.
 pub(crate) fn wire(scenario: impl Fn(&mut Session)) {
     both(|bootstrap| {
         let mut session = Session::new(bootstrap);
@@ -45,12 +42,12 @@ pub(crate) fn wire(scenario: impl Fn(&mut Session)) {
     });
 }
 
-/// Settings under which access control entries decide, and without any everybody may do everything.
+/// Configs that enable the authorizer and allow access to resources without ACLs.
 pub(crate) const BY_ACLS: &[(&str, &str)] =
     &[("authorizer.class.name", AUTHORIZER), ("allow.everyone.if.no.acl.found", "true")];
 
-/// As [`both`], where access control entries decide. All scenarios share this Kafka too: they speak of
-/// topics and groups of their own, never of the cluster.
+/// Like [`compare_with_kafka`], with the authorizer enabled. This Kafka is shared too, so scenarios must create ACLs
+/// only for their own topics and groups, never for the cluster.
 pub(crate) fn both_by_acls(scenario: impl Fn(&str) -> String) {
     static KAFKA: OnceLock<Kafka> = OnceLock::new();
     let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
@@ -61,7 +58,7 @@ pub(crate) fn both_by_acls(scenario: impl Fn(&str) -> String) {
     assert!(ours == theirs, "{}", differences(&ours, &theirs));
 }
 
-/// As [`wire`], where access control entries decide.
+/// Like [`compare_responses`], with the authorizer enabled.
 pub(crate) fn wire_by_acls(scenario: impl Fn(&mut Session)) {
     both_by_acls(|bootstrap| {
         let mut session = Session::new(bootstrap);
@@ -70,10 +67,10 @@ pub(crate) fn wire_by_acls(scenario: impl Fn(&mut Session)) {
     });
 }
 
-/// A client whose questions and answers are written down.
+/// A client that records responses in a transcript.
 pub(crate) struct Session {
     pub(crate) bootstrap: String,
-    /// The test, to name topics by.
+    /// The test name, used in topic names.
     name: String,
     settled: usize,
     pub(crate) client: Client,
@@ -95,14 +92,14 @@ impl Session {
         }
     }
 
-    /// From here on `text` is written down as `name`: for what differs from run to run.
+    /// Replaces `text` with `name` in later transcript entries. Use it for values that differ between runs.
     pub(crate) fn mask(&mut self, text: impl ToString, name: &str) {
         let text = text.to_string();
         assert!(!text.is_empty(), "nothing to mask as {name}");
         self.masks.push((text, name.to_owned()));
     }
 
-    /// Asks and writes the answer down.
+    /// Sends a request and records the response.
     pub(crate) fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response
     where
         R::Response: Debug,
@@ -112,7 +109,7 @@ impl Session {
         answer
     }
 
-    /// Writes something down.
+    /// Records a labeled value.
     pub(crate) fn note(&mut self, what: &str, value: &impl Debug) {
         let mut text = format!("{what}: {value:#?}\n");
         for (from, to) in &self.masks {
@@ -121,13 +118,13 @@ impl Session {
         self.transcript += &text;
     }
 
-    /// Writes down a line that says by itself what was asked.
+    /// Records a line verbatim, without a label or masking.
     pub(crate) fn line(&mut self, text: &str) {
         self.transcript += &format!("  {text}\n");
     }
 }
 
-/// The lines that differ, each change below the question it answers.
+/// Formats the differing lines, each below the label of its transcript entry.
 fn differences(ours: &str, theirs: &str) -> String {
     let diff = similar::TextDiff::from_lines(ours, theirs);
     let mut shown = "Barnabas (-) and Kafka (+) differ:\n".to_owned();

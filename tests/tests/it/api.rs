@@ -1,5 +1,5 @@
-//! Every API that the broker advertises, one file each, on the wire and in its oldest and newest
-//! versions: the same questions to Barnabas and to Kafka, and the same answers.
+//! Protocol-level tests with one file per advertised API. Most compare the responses of Barnabas and Kafka across
+//! versions.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -91,7 +91,7 @@ use protocol_codec::messages::Request;
 use tests::barnabas::Node;
 use tests::client::Client;
 
-/// What the nodes of a quorum say to each other gets a client nothing, on any listener of its own.
+/// Asserts that a client listener closes the connection on an internal quorum request.
 fn gets_a_client_nothing(request: &impl Request) {
     let node = Node::new();
     let broker = node.start();

@@ -1,5 +1,5 @@
-//! The world's clients against Barnabas and Kafka: the conversation that `tests/clients/README.md`
-//! describes, by each client's program there, and kcat.
+//! Third-party clients against Barnabas and Kafka: kcat, and one program per client library that runs the scenario in
+//! `tests/clients/README.md`.
 
 mod kcat;
 #[path = "../../clients/rdkafka/conversation.rs"]
@@ -10,7 +10,7 @@ use std::process::Command;
 use tests::environment::workspace;
 use tests::tool::output_of;
 
-/// Lets the client converse with both brokers about a topic with its name.
+/// Runs a client's scenario against both brokers, on a topic named after the client.
 pub(crate) fn converse(client: &str) {
     both(|bootstrap| {
         let mut command = Command::new(workspace().join("tests/clients/run"));

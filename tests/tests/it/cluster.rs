@@ -1,8 +1,7 @@
-//! Three processes that are one cluster: it forms by itself, and goes on without any one of them.
+//! A cluster of three processes: it bootstraps by itself and survives the loss of any one node.
 //!
-//! Here is what the nodes agree on. What clients notice: `losses.rs` takes away one particular node
-//! under load, `group.rs` the coordinator of a group, `chaos.rs` whatever the dice say, with a check
-//! of everything that all clients were told.
+//! This file tests metadata agreement. Client-visible behavior is in `failover.rs` (node loss under load), `group.rs`
+//! (coordinator loss) and `chaos.rs` (random faults with a history check).
 
 mod chaos;
 mod deleted_topics;
@@ -35,7 +34,7 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::topics::try_create_topic;
 
-/// Makes a topic as clients do: they ask again when the controller was lost before its answer.
+/// Creates a topic, retrying like a real client if the controller fails before it responds.
 fn create_topic(cluster: &Cluster, through: i32, name: &str) {
     let done = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(|error| error.code());
     let mut client = Client::connect(&cluster.bootstrap_of(through));
@@ -52,7 +51,7 @@ fn wait_for_topic(cluster: &Cluster, id: i32, name: &str) {
     });
 }
 
-/// Waits until a node names exactly these brokers.
+/// Waits until node `id` lists exactly these brokers.
 fn wait_for_brokers(cluster: &Cluster, id: i32, expected: &[i32]) {
     wait_until(&format!("node {id} sees the brokers {expected:?}"), || {
         let said = cluster.metadata(id, None)?;
@@ -132,7 +131,7 @@ fn a_node_that_comes_back_empty_is_taken_in_again() {
     wait_for_brokers(&cluster, 1, &NODES);
 }
 
-/// As a compose file does it in which each node waits until the one before it is healthy.
+/// Models a Compose file in which each node waits for the previous one to be healthy.
 #[test]
 fn nodes_that_start_one_after_the_other_are_alive_before_they_are_ready() {
     let mut cluster = Cluster::new(&[]);

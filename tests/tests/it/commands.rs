@@ -1,4 +1,4 @@
-//! The commands that work on a cluster, as people type them: Barnabas and Apache Kafka give them the same answers.
+//! The CLI commands that operate on a cluster. Most tests require the same output against Barnabas and Apache Kafka.
 
 mod access;
 mod cluster;
@@ -17,21 +17,20 @@ use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
 use tests::tool::{Answer, output_of};
 
-/// Runs `barnabas` on the cluster behind an address. Nobody is there to be asked.
+/// Runs `barnabas` with `args` against a cluster, without a terminal for confirmations.
 pub(crate) fn ask(bootstrap: &str, words: &str) -> Answer {
     let mut command = Command::new(barnabas_binary());
     output_of(command.args(words.split_whitespace()).args(["-b", bootstrap]), "")
 }
 
-/// Repeats a question until the answer has this in it: not every broker has heard at once of a change, or of a new
-/// member.
+/// Repeats a command until its output contains `text`, because brokers apply changes asynchronously.
 pub(crate) fn ask_until(bootstrap: &str, words: &str, text: &str) -> String {
     wait_until(&format!("{text} in the output of {words}"), || {
         Some(ask(bootstrap, words).stdout).filter(|said| said.contains(text))
     })
 }
 
-/// What was typed, and all that came of it.
+/// Runs a command and appends it, its output and its status to `transcript`.
 pub(crate) fn note(transcript: &mut String, bootstrap: &str, words: &str) {
     let Answer { stdout, stderr, success } = ask(bootstrap, words);
     let ended = if success { "" } else { "failed\n" };

@@ -1,5 +1,5 @@
-//! Compaction against Kafka's own cleaner: the same directory, cleaned by both at the same time of
-//! day, holds the same files afterwards, byte by byte. `served.rs` looks at a broker that cleans.
+//! Compaction compared with Kafka's log cleaner: cleaning the same directory at the same clock time must produce
+//! identical files. `end_to_end.rs` tests compaction in a running broker.
 
 mod served;
 
@@ -20,12 +20,12 @@ use tests::environment::rounds;
 use tests::numbers::Numbers;
 
 const DAY_MS: i64 = 86_400_000;
-/// Of the first record.
+/// The timestamp of the first record.
 pub(crate) const BEGIN_MS: i64 = 1_700_000_000_000;
 const RETENTION_MS: i64 = 60_000;
 const KEYS: u64 = 40;
 
-/// The settings of both, by their names in Kafka.
+/// The topic configs for Kafka's cleaner. They match [`config`].
 const SETTINGS: [(&str, &str); 5] = [
     ("cleanup.policy", "compact"),
     ("delete.retention.ms", "60000"),
@@ -53,8 +53,8 @@ pub(crate) fn partition() -> TopicPartition {
     TopicPartition::new("compacted", 0)
 }
 
-/// What producers do: keys again and again, tombstones, idempotent producers that go on or stop,
-/// transactions that are committed, aborted and interleaved.
+/// Appends a random workload: repeated keys, tombstones, idempotent producers that stop at different times, and
+/// interleaved committed and aborted transactions.
 pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
     let mut numbers = Numbers::new(seed);
     let mut sequences: BTreeMap<i64, i32> = BTreeMap::new();
@@ -62,7 +62,7 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
     for round in 0..600_i64 {
         let kind = codecs[numbers.index(codecs.len())];
         let mut builder = BatchBuilder::new().compression(kind, None);
-        // 0: no producer; 1 to 4: idempotent, the later the longer; 5 to 8: transactional.
+        // 0: no producer ID; 1 to 4: idempotent, higher IDs stop later; 5 to 8: transactional.
         let producer = numbers.below(9) as i64;
         if producer > 0 && (producer > 4 || round < producer * 150) {
             let sequence = sequences.entry(producer).or_default();
@@ -101,7 +101,7 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
     log.flush().unwrap();
 }
 
-/// What Kafka says that it has cleaned: first dirty, first uncleanable and end offset.
+/// Runs Kafka's cleaner and returns each cleaned range: first dirty, first uncleanable and end offset.
 fn clean_with_kafka(dir: &Path, now_ms: i64, map_bytes: u64, dirty: &[i64]) -> Vec<Vec<i64>> {
     let mut words = vec![dir.display().to_string(), now_ms.to_string(), map_bytes.to_string()];
     words.extend(dirty.iter().map(ToString::to_string));
@@ -123,7 +123,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The files of the segments that can be compared, by name.
+/// Reads the segment files with these extensions, by file name.
 fn segment_files(dir: &Path, suffixes: &[&str]) -> BTreeMap<String, Vec<u8>> {
     let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let wanted = |path: &PathBuf| {
@@ -141,7 +141,7 @@ fn segment_files(dir: &Path, suffixes: &[&str]) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
-/// Batch headers without what the compressor decides, and all records.
+/// Returns all batch headers and records, without the fields that depend on the compressor.
 fn decoded(files: &BTreeMap<String, Vec<u8>>) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, bytes) in files {
@@ -165,8 +165,8 @@ fn assert_same(ours: &[String], kafkas: &[String], what: &str) {
     assert_eq!(ours.len(), kafkas.len(), "{what}");
 }
 
-/// Cleans three times: as it was, as if it had been cleaned up to `clean` before, when the horizons
-/// have passed, and once more.
+/// Cleans three times with both cleaners: with `clean` as the first dirty offset, after the delete horizon has passed,
+/// and once more.
 fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     let directory = tempfile::tempdir().unwrap();
     let (ours, kafkas) = (directory.path().join("ours"), directory.path().join("kafkas"));
@@ -203,7 +203,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
             let active = log.segment_offsets().last().copied().unwrap();
             let indexes = |dir| {
                 let mut files = segment_files(dir, &["index", "timeindex", "txnindex"]);
-                // That of the active segment is written at a stop, and by Kafka before.
+                // Barnabas writes the active segment's indexes at shutdown, and Kafka earlier.
                 files.retain(|name, _| !name.starts_with(&format!("{active:020}")));
                 files
             };
@@ -216,7 +216,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
             }
         }
     }
-    // Overtaken records the first time, tombstones and markers the second, then nothing more.
+    // The first pass drops superseded records, the second tombstones and markers, and the third nothing.
     let [first, second, third] = dropped[..] else { panic!("{dropped:?}") };
     assert!(first >= 1000 && second >= 1 && third == 0, "{dropped:?}");
     assert!(manager.close(1));
@@ -229,7 +229,7 @@ fn the_same_bytes_stay_as_with_kafkas_cleaner() {
     }
 }
 
-/// The keys of the clean part are searched, those of the dirty part were seen.
+/// Keys in the clean part are only looked up, while keys in the dirty part populate the offset map.
 #[test]
 fn the_same_bytes_stay_where_a_part_was_clean() {
     for seed in 1..=rounds(1, 10) {

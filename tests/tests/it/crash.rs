@@ -1,8 +1,7 @@
-//! A broker that ends in the middle of things: whatever was acknowledged is there afterwards, once.
+//! Crash tests: every acknowledged record must exist exactly once after recovery.
 //!
-//! `tests::numbered` is the load and the check that all of these share: numbered records of an
-//! idempotent producer with acks=all. Each kind of end has a short form in `./test` and a long one
-//! (`BARNABAS_LONG=1`).
+//! All of them use `tests::numbered`, which writes and verifies numbered records with an idempotent producer and
+//! `acks=all`. Each test has a short form for `./test` and a long form (`BARNABAS_LONG=1`).
 
 mod full_disk;
 mod injected;

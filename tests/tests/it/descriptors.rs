@@ -1,4 +1,4 @@
-//! More partitions than descriptors.
+//! A broker serves more partitions than it has file descriptors.
 
 use std::fs;
 
@@ -10,9 +10,9 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::topics::create_topic;
 
-/// Descriptors of the process.
+/// The process's file descriptor limit.
 const LIMIT: usize = 256;
-/// What it gives to segments: a quarter, less what is opened in passing.
+/// The budget for segment files: a quarter of the limit, minus a reserve for short-lived files.
 const SEGMENT_FILES: usize = LIMIT / 4 - 32;
 const PARTITIONS: i32 = 600;
 const NONE: i16 = ErrorCode::None.code();
@@ -45,8 +45,7 @@ fn append_to_all(client: &mut Client, acks: i16, offset: i64) {
     }
 }
 
-/// Fetches all partitions from offset 0 with one session, and returns how many gave all their
-/// records. Not all can be in one answer.
+/// Fetches all partitions from offset 0 and verifies their records. This takes several requests.
 fn read_all(client: &mut Client, records: usize) {
     let mut missing: Vec<i32> = (0..PARTITIONS).collect();
     while !missing.is_empty() {
@@ -112,7 +111,7 @@ fn more_partitions_are_written_and_read_than_there_are_descriptors() {
     read_all(&mut client, 2);
     append_to_all(&mut client, 1, 2);
     read_all(&mut client, 3);
-    // What is opened in passing goes when the disk is quiet.
+    // Short-lived descriptors are closed once the disk is idle.
     let quiet = (0..10_000).find(|_| {
         let _ = ends(&mut client);
         descriptors(&mut broker) <= before + SEGMENT_FILES

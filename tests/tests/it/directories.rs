@@ -1,4 +1,4 @@
-//! Several log directories: one of them fails, the other serves, and nothing begins anew.
+//! Multiple log directories: when one fails, the other keeps serving, and no lost log is recreated empty.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,7 @@ const PARTITIONS: i32 = 8;
 const NONE: i16 = ErrorCode::None.code();
 const STORAGE_ERROR: i16 = ErrorCode::KafkaStorageError.code();
 
-/// A node with the log directories `a`, which holds the metadata too, and `b`.
+/// Returns a node with the log directories `a`, which also holds the metadata, and `b`.
 fn node() -> Node {
     Node::new().with("log.dirs", "a,b")
 }
@@ -46,7 +46,7 @@ fn append(client: &mut Client, topic: &str, partition: i32) -> (i16, i64) {
     (partition.error_code, partition.base_offset)
 }
 
-/// The error of a fetch from offset 0, and whether there were records.
+/// Fetches from offset 0. Returns the error code and whether there were records.
 fn read(client: &mut Client, partition: i32) -> (i16, bool) {
     let partition =
         fetch::FetchPartition { partition, partition_max_bytes: 1024 * 1024, ..Default::default() };
@@ -61,7 +61,7 @@ fn read(client: &mut Client, partition: i32) -> (i16, bool) {
     (partition.error_code, has_records)
 }
 
-/// The error of asking for the end, and the end.
+/// Returns the error code and the end offset from ListOffsets.
 fn end(client: &mut Client, partition: i32) -> (i16, i64) {
     let partition = list_offsets::ListOffsetsPartition {
         partition_index: partition,
@@ -84,7 +84,7 @@ fn folders(dir: &Path) -> BTreeSet<i32> {
     fs::read_dir(dir).expect("a directory").filter_map(|entry| number(entry.ok()?)).collect()
 }
 
-/// A stopped node whose partitions have one record each, and the partitions that lie in `b`.
+/// Returns a stopped node with one record per partition, and the partitions that are in `b`.
 fn filled() -> (Node, BTreeSet<i32>) {
     let node = node();
     let broker = node.start();
@@ -100,7 +100,7 @@ fn filled() -> (Node, BTreeSet<i32>) {
     (node, in_b)
 }
 
-/// Partitions in `lost` answer an error, the others have `records` records and take one more.
+/// Asserts that the `lost` partitions return errors, and that the others have `records` records and accept one more.
 fn serves_all_but(node: &Node, lost: &BTreeSet<i32>, records: i64) {
     let mut client = Client::connect(&node.bootstrap());
     for partition in 0..PARTITIONS {
@@ -119,7 +119,7 @@ fn serves_all_but(node: &Node, lost: &BTreeSet<i32>, records: i64) {
     }
 }
 
-/// What Metadata says: error, leader, replicas that are offline.
+/// Returns the error code, leader and offline replicas from Metadata.
 fn leader(client: &mut Client, partition: i32) -> (i16, i32, Vec<i32>) {
     let topic = metadata::MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
     let request = metadata::Request { topics: Some(vec![topic]), ..Default::default() };
@@ -130,7 +130,7 @@ fn leader(client: &mut Client, partition: i32) -> (i16, i32, Vec<i32>) {
     (found.error_code, found.leader_id, std::mem::take(&mut found.offline_replicas))
 }
 
-/// Starts twice without the directory `b` as `spoil` leaves it, then with it again.
+/// Starts the node twice with directory `b` replaced by `spoil`, then once with the original.
 fn survives(spoil: impl Fn(&Path)) {
     let (node, in_b) = filled();
     let (b, away) = (node.scratch().join("b"), node.scratch().join("away"));
@@ -203,7 +203,7 @@ fn a_directory_taken_out_of_the_configuration_is_offline() {
 
 type Described = Vec<(PathBuf, i16, BTreeSet<i32>)>;
 
-/// What DescribeLogDirs says of the topic: each directory, its error, the partitions in it.
+/// Returns each directory with its error code and partitions, from DescribeLogDirs.
 fn described(node: &Node) -> Described {
     let mut client = Client::connect(&node.bootstrap());
     let answer = client.call(4, &describe_log_dirs::Request { topics: None });
@@ -241,8 +241,8 @@ fn directories_are_described() {
     broker.stop();
 }
 
-/// Adds the names of the files below `dir` as docs/FILES.md writes them: offsets as `N`, other numbers
-/// left out. What is in sled's own folder is sled's.
+/// Collects the file names below `dir` in the notation of `docs/FILES.md`, with offsets as `N`. Skips sled's own
+/// folder.
 fn add_names(dir: &Path, names: &mut BTreeSet<String>) {
     for entry in fs::read_dir(dir).expect("a directory").flatten() {
         let name = entry.file_name().into_string().expect("a name in ASCII");
@@ -269,7 +269,7 @@ fn every_file_is_on_the_page_of_files() {
     let mut names = BTreeSet::new();
     add_names(node.scratch(), &mut names);
     let broker = node.start();
-    // The first record after a start syncs the partition's own files, the next one the journal.
+    // The first record after startup fsyncs the partition's own files, and the next one fsyncs the journal.
     let mut client = Client::connect(&broker.bootstrap());
     for offset in 1..=2 {
         assert_eq!(append(&mut client, TOPIC, 0), (NONE, offset));

@@ -1,5 +1,4 @@
-//! Configs of the broker that act: set when it starts, changed while it runs, seen in what clients
-//! are told.
+//! Broker configs have a client-visible effect, whether they are set at startup or changed dynamically.
 
 mod start;
 
@@ -22,7 +21,7 @@ use tests::topics::create_topic;
 
 const TOPIC: &str = "producers";
 
-/// A batch with one record of this moment.
+/// Builds a batch with one record that has the current time.
 fn batch(mut builder: BatchBuilder, value: &[u8]) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
     let now_ms = i64::try_from(now.as_millis()).expect("a timestamp that fits in i64");
@@ -56,7 +55,7 @@ fn write(client: &mut Client, topic: &str, records: Bytes) -> produce::Partition
     client.call(9, &request).responses.remove(0).partition_responses.remove(0)
 }
 
-/// How many bytes of records a Fetch gives from the beginning of the topic, at most a megabyte.
+/// Returns the size of the records in a Fetch from offset 0, up to 1 MiB.
 fn fetched_bytes(client: &mut Client, topic: &str) -> usize {
     let partition = fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = fetch::FetchTopic {
@@ -87,7 +86,7 @@ fn known_producers(client: &mut Client) -> usize {
     answer.topics[0].partitions[0].active_producers.len()
 }
 
-/// Both keys at once: by default the check comes only every ten minutes.
+/// Sets the check interval too, because it defaults to ten minutes.
 #[test]
 fn idle_producers_are_forgotten_as_configured() {
     let node = Node::new().with("producer.id.expiration.check.interval.ms", "1");
@@ -122,7 +121,7 @@ fn topics_are_made_shown_and_kept_as_configured() {
     assert_eq!((shown.host.to_string(), shown.port), ("broker.example".to_owned(), 1234));
     assert_eq!(shown.rack.as_ref().map(ToString::to_string), Some("upstairs".to_owned()));
 
-    // Where it may be made, it is on its way, or there the second time.
+    // With auto-creation, the second request would find the topic or a pending creation.
     for _ in 0..2 {
         let missing = described(&mut client, "missing").topics.remove(0);
         assert_eq!(missing.error_code, ErrorCode::UnknownTopicOrPartition.code());
@@ -150,7 +149,7 @@ fn topics_are_made_shown_and_kept_as_configured() {
     broker.stop();
 }
 
-/// Joins a group of its own kind; nobody is asked for an id in this version.
+/// Builds a JoinGroup request. Send it in version 3, which does not require a member ID.
 fn join(session_timeout_ms: i32) -> join_group::Request {
     let protocol =
         join_group::JoinGroupRequestProtocol { name: "range".into(), ..Default::default() };
@@ -254,7 +253,7 @@ fn limits_of_connections_change_while_the_broker_runs() {
     broker.stop();
 }
 
-/// They are needed before the metadata can be read.
+/// The limits are needed before the metadata has been loaded.
 #[test]
 fn limits_of_connections_that_were_changed_hold_after_a_restart() {
     let node = Node::new();
@@ -271,7 +270,7 @@ fn limits_of_connections_that_were_changed_hold_after_a_restart() {
     broker.stop();
 }
 
-/// A topic that sets nothing follows the broker.
+/// A topic without an override uses the broker's current default.
 #[test]
 fn defaults_of_topics_change_while_the_broker_runs() {
     let broker = Node::new().start();

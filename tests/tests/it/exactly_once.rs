@@ -1,5 +1,5 @@
-//! What is read, changed and written in transactions is there once, whoever dies on the way: Kafka's Java
-//! client copies a topic, with its offsets in the same transactions.
+//! Exactly-once processing under failures: Kafka's Java client copies a topic and commits its offsets in the same
+//! transactions.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use tests::tool::kcat;
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;
 
-/// Records that come at a time: a dozen transactions.
+/// The number of records per step, which makes about a dozen transactions.
 const FED: usize = 500;
 
 fn create_topics(bootstrap: &str) {
@@ -23,13 +23,13 @@ fn create_topics(bootstrap: &str) {
 
 fn feed(bootstrap: &str, numbers: Range<usize>) {
     let lines: String = numbers.map(|number| format!("{number}\n")).collect();
-    // Each record by itself: what is sent at once would else go to one partition, which only one member reads.
+    // Disable sticky partitioning, which would send all records to one partition and so to one member.
     let _ = kcat(bootstrap, "-P -t in -p -1 -X sticky.partitioning.linger.ms=0", &lines);
 }
 
 /// Feeds the next records, and waits until some of them are copied.
 fn feed_and_wait(bootstrap: &str, copier: &Process, fed: &mut usize) {
-    // Others in its group would have copied all before it comes.
+    // Wait for its assignment, or other members would copy everything first.
     let _ = copier.wait_for_line("reads");
     let before = copier.output().matches("committed").count();
     feed(bootstrap, *fed..*fed + FED);
@@ -44,7 +44,7 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
     assert!(numbers.iter().copied().eq(0..count), "found {} of {count} records", numbers.len());
 }
 
-/// The group goes over from the classic protocol to the newer one and back meanwhile.
+/// The group also migrates from the classic protocol to the consumer protocol and back.
 #[test]
 fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() {
     let node = Node::new()
@@ -66,7 +66,7 @@ fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() 
     let broker = node.start();
     let mut classic = copy(&bootstrap, count, "classic");
     feed(&bootstrap, fed..count - FED);
-    // It leaves the group to the classic protocol.
+    // When this member exits, the group returns to the classic protocol.
     assert!(newer.wait_for_end().success(), "{}", newer.output());
     feed(&bootstrap, count - FED..count);
     assert!(classic.wait_for_end().success(), "{}", classic.output());

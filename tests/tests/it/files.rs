@@ -1,4 +1,4 @@
-//! `barnabas log` and `barnabas storage` on the files of real runs, of Barnabas and of Kafka.
+//! `barnabas log` and `barnabas storage` on files written by real runs of Barnabas and Kafka.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ fn verify(dir: &Path) -> Answer {
     barnabas(&["log", "verify", text(dir)])
 }
 
-/// All files below a directory, without those of our own metadata.
+/// Lists all files below a directory, except Barnabas's metadata log.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap().flatten() {
@@ -59,7 +59,7 @@ fn use_broker(bootstrap: &str, topic: &str) {
     assert_eq!(run("kafka-console-consumer", &arguments).ok().lines().count(), 1200);
 }
 
-/// `name: value` pairs of the lines that begin with `first`.
+/// Parses the `name: value` pairs of each line that starts with `first`.
 fn fields(output: &str, first: &str) -> Vec<BTreeMap<String, String>> {
     let of_line = |line: &str| {
         let words: Vec<&str> = line.trim_start_matches("| ").split(' ').collect();
@@ -71,7 +71,7 @@ fn fields(output: &str, first: &str) -> Vec<BTreeMap<String, String>> {
     output.lines().filter(|line| line.starts_with(first)).map(of_line).collect()
 }
 
-/// The fields of both that Kafka has and that have its form.
+/// Asserts that the fields `names` are equal in both outputs, and returns the number of compared lines.
 fn compare(ours: &str, kafkas: &str, first: &str, names: &[&str]) -> usize {
     let (ours, kafkas) = (fields(ours, first), fields(kafkas, first));
     assert_eq!(ours.len(), kafkas.len());
@@ -114,13 +114,13 @@ const PRODUCER: [&str; 7] = [
 ];
 const RECORD: [&str; 5] = ["offset", "CreateTime", "keySize", "valueSize", "sequence"];
 
-/// Shows a partition's files with both tools, each kind with one run of Kafka's, and compares what
-/// they say. Returns how many lines of each kind were compared.
+/// Compares the output of `barnabas log dump` and `kafka-dump-log` for a partition's files. Returns the number of
+/// compared lines for each file type.
 pub(crate) fn compare_with_kafkas_tool(folder: &Path) -> [usize; 5] {
     let files = files(folder);
     let ours = |suffix: &str, first: &str| -> (String, Vec<&PathBuf>) {
         let said = |file: &&PathBuf| barnabas(&["log", "dump", "--records", text(file)]).ok();
-        // Kafka's tool shows an empty index as one entry of nothing.
+        // Kafka's tool prints one bogus entry for an empty index.
         let shown = ending(&files, suffix).into_iter().map(|file| (said(&file), file));
         let shown = shown.filter(|(said, _)| !fields(said, first).is_empty());
         let (said, files): (Vec<String>, Vec<&PathBuf>) = shown.unzip();
@@ -199,7 +199,7 @@ fn our_own_files_are_shown_verified_and_described() {
     }
 }
 
-/// Not "no damage": nothing was looked at.
+/// Reporting "no corruption" would be misleading, because nothing was checked.
 #[test]
 fn a_path_without_logs_is_an_error() {
     let empty = tempfile::tempdir().expect("a temporary directory");
@@ -221,7 +221,7 @@ fn a_path_without_logs_is_an_error() {
     }
 }
 
-/// Names, bytes and times of all that is in a directory.
+/// Returns the path, modification time and content of everything in a directory.
 fn state_of(directory: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
     let mut all = Vec::new();
     let mut paths = vec![directory.to_owned()];
@@ -239,7 +239,7 @@ fn state_of(directory: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
     all
 }
 
-/// `storage info` in both formats: what it says, and that it leaves nothing anywhere.
+/// Runs `storage info` in text and JSON format, and checks that it leaves no temporary files.
 fn info(node: &Node) -> (Answer, Answer) {
     let scratch = node.scratch().join("tmp");
     let _ = std::fs::create_dir(&scratch);
@@ -258,7 +258,7 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     let node = node();
     let metadata = node.data().join("__cluster_metadata-1");
     let mut broker = node.start();
-    // It is there and holds its files, and writes nothing meanwhile.
+    // The stopped process still holds its locks but cannot write.
     broker.process().signal(Signal::STOP);
     let before = state_of(&metadata);
     let (text, json) = info(&node);
@@ -286,7 +286,7 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     node.start().stop();
     looked();
 
-    // What cannot be read is a problem, told with the file's own name.
+    // An unreadable file is reported under its original path.
     let checkpoint = metadata.join("00000000000000099999-0000000001.checkpoint");
     std::fs::write(&checkpoint, "half").unwrap();
     let before = state_of(&node.data());
@@ -298,10 +298,10 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     assert!(state_of(&node.data()) == before, "files changed");
 }
 
-/// After `kill -9` the journal counts, and everything that looks at the files looks at it too.
+/// After `kill -9` the journal holds valid data, so every inspection command must take it into account.
 #[test]
 fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
-    // Its records are compared one by one.
+    // The cleaner is disabled because the records are compared one by one.
     let node = node().with("log.cleaner.enable", "false");
     let broker = node.start();
     use_broker(&broker.bootstrap(), "looked");
@@ -317,7 +317,7 @@ fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
     let json = barnabas(&["log", "dump", "--json", text(&journal)]).ok();
     assert_eq!(json.lines().count(), 1 + frames.len() + entries.len(), "{json}");
 
-    // What the last commit wrote to a segment is lost, as after a power cut: it is in the journal.
+    // Simulate a power failure: the segment loses the last commit, which survives only in the journal.
     let (segment, position) = last_in_the_journal(&node.data());
     let whole = dump_records(&segment);
     assert!(!whole.contains("fromJournal"), "the segment must still be complete: {whole}");
@@ -339,7 +339,7 @@ fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
     assert!(said.contains("its contents are obsolete"), "{said}");
 }
 
-/// The segment that the newest commit in the journal wrote to, and from where on.
+/// Returns the segment and the position that the journal's last commit wrote to.
 pub(crate) fn last_in_the_journal(log_dir: &Path) -> (PathBuf, u64) {
     let said = barnabas(&["log", "dump", text(&log_dir.join("barnabas-journal"))]).ok();
     let entries = fields(&said, "| entry: ");
@@ -349,7 +349,7 @@ pub(crate) fn last_in_the_journal(log_dir: &Path) -> (PathBuf, u64) {
     (segment, last["position"].parse().unwrap())
 }
 
-/// Takes the end of a file away.
+/// Truncates a file to `end` bytes.
 pub(crate) fn cut(file: &Path, end: u64) {
     std::fs::OpenOptions::new().write(true).open(file).unwrap().set_len(end).unwrap();
 }
@@ -358,7 +358,7 @@ fn dump_records(segment: &Path) -> String {
     barnabas(&["log", "dump", "--records", text(segment)]).ok()
 }
 
-/// All that `whole` has is shown; what lies behind `position` is marked, in both formats.
+/// Asserts that the dump equals `whole`, and that both formats mark the batches from `position` on as journal data.
 fn shown_with_the_journal(segment: &Path, whole: &str, position: u64) {
     let said = dump_records(segment);
     let is_remark = |line: &&str| {
@@ -375,15 +375,14 @@ fn shown_with_the_journal(segment: &Path, whole: &str, position: u64) {
         marked += usize::from(is_behind);
     }
     assert!(marked > 0, "{said}");
-    // The records too, which stand for themselves in JSON.
+    // Records are marked too, because each is a separate JSON line.
     let json = barnabas(&["log", "dump", "--records", "--json", text(segment)]).ok();
     let in_text = said.lines().filter(|line| line.ends_with(" fromJournal: true")).count();
     let in_json = json.lines().filter(|line| line.ends_with(r#","fromJournal":true}"#)).count();
     assert!(in_text > marked && in_text == in_json, "{json}");
 }
 
-/// A bit of every kind of file, on a copy each: found by `log verify`, with the file's name, and
-/// shown up to the damage by `log dump`.
+/// `log verify` names the file with the flipped bit, and `log dump` reports the corrupt batch.
 #[test]
 fn a_flipped_bit_in_each_kind_of_file_is_found() {
     let node = node();

@@ -1,4 +1,4 @@
-//! The golden files that other crates compare with are what Kafka's classes write today.
+//! The golden files that other crates use still match the output of Kafka's classes.
 
 use std::process::Command;
 

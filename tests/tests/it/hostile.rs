@@ -1,4 +1,4 @@
-//! Hostile bytes: each costs one connection and little memory, and the next client is served.
+//! Malicious input costs at most one connection and little memory, and other clients are still served.
 
 use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
 use protocol_codec::records::{BatchBuilder, Compression};
@@ -16,7 +16,7 @@ mod cost;
 mod http;
 mod memory;
 
-/// Resident memory that no single attack may make the broker grow by.
+/// The maximum growth of the broker's resident memory during one attack.
 const GROWTH_MAX_KIB: u64 = 64 * 1024;
 
 fn connect(broker: &Barnabas) -> TcpStream {
@@ -26,7 +26,7 @@ fn connect(broker: &Barnabas) -> TcpStream {
     stream
 }
 
-/// A frame: length, API key, version, correlation id 7, no client id, body.
+/// Builds a frame: length, API key, version, correlation ID 7, null client ID and body.
 fn frame(api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let mut payload = Vec::new();
     payload.extend(api_key.to_be_bytes());
@@ -39,7 +39,7 @@ fn frame(api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Reads one answer; `None` when the broker closed the connection.
+/// Reads one response, or returns `None` if the broker closed the connection.
 fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     match stream.read_exact(&mut length) {
@@ -56,7 +56,7 @@ fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
     Some(payload)
 }
 
-/// A well-behaved client gets its ApiVersions.
+/// Asserts that a well-behaved client gets an ApiVersions response.
 fn serves(broker: &Barnabas) {
     let mut stream = connect(broker);
     stream.write_all(&frame(18, 0, &[])).expect("the broker reads");
@@ -64,7 +64,7 @@ fn serves(broker: &Barnabas) {
     assert_eq!(payload[..6], [0, 0, 0, 7, 0, 0], "correlation id 7, no error");
 }
 
-/// Resident memory of the broker in KiB.
+/// Returns the broker's resident memory in KiB.
 fn resident(broker: &mut Barnabas) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process().pid()))
         .expect("the broker is running");
@@ -72,7 +72,7 @@ fn resident(broker: &mut Barnabas) -> u64 {
     line.split_whitespace().nth(1).expect("a value").parse().expect("a number")
 }
 
-/// Sends the bytes, closes the sending side, and expects the broker to close without an answer.
+/// Sends `bytes`, shuts down the write side, and asserts that the broker closes without a response.
 fn closes_on(broker: &Barnabas, bytes: &[u8]) {
     let mut stream = connect(broker);
     drop(stream.write_all(bytes));
@@ -113,7 +113,7 @@ fn unknown_apis_and_versions_close_the_connection() {
         }
     }
     let mut stream = connect(&broker);
-    // From version 3 on the header ends with tagged fields, here none.
+    // From version 3 on, the header ends with tagged fields. This one has none.
     stream.write_all(&frame(18, 99, &[0])).expect("the broker reads");
     let payload = answer(&mut stream).expect("ApiVersions gets a response in every version");
     assert_eq!(payload[4..6], [0, 35], "UNSUPPORTED_VERSION in the encoding of version 0");
@@ -121,7 +121,7 @@ fn unknown_apis_and_versions_close_the_connection() {
     broker.stop();
 }
 
-/// Every API with bodies of ones, of zeros, and with arrays that announce 2^31-1 elements.
+/// Sends every API an empty body, a body of one bits, and arrays that declare 2^31-1 elements.
 #[test]
 fn garbage_bodies_of_every_api_are_survived() {
     let node = Node::new();
@@ -145,7 +145,7 @@ fn garbage_bodies_of_every_api_are_survived() {
     broker.stop();
 }
 
-/// Clients of other protocols get a close, and the log says what they spoke.
+/// The broker closes connections that use another protocol, and logs that protocol.
 #[test]
 fn foreign_protocols_are_named_in_the_log() {
     let node = Node::new();
@@ -174,7 +174,7 @@ fn ten_thousand_half_open_connections_leave_room_for_one_more() {
     let mut held = Vec::new();
     for number in 0..10_000_usize {
         let mut stream = connect(&broker);
-        // Every second one has begun a frame that it never finishes.
+        // Every second connection starts a frame and never finishes it.
         if number % 2 == 0 {
             stream.write_all(&[0, 0, 1]).expect("the broker reads");
         }
@@ -188,7 +188,7 @@ fn ten_thousand_half_open_connections_leave_room_for_one_more() {
     broker.stop();
 }
 
-/// Asks for much and never reads: the broker must stop reading from it, not buffer without end.
+/// The broker must stop reading from a client that never reads its responses, instead of buffering them.
 #[test]
 fn a_client_that_never_reads_costs_bounded_memory() {
     let node = Node::new();
@@ -212,7 +212,7 @@ fn a_client_that_never_reads_costs_bounded_memory() {
     broker.stop();
 }
 
-/// A few hundred KB that unpack to 160 MiB: refused, and never unpacked into memory.
+/// A few hundred KB that decompress to 160 MiB are validated without holding the result in memory.
 #[test]
 fn decompression_bombs_are_checked_in_bounded_memory() {
     let node = Node::new();
@@ -226,7 +226,7 @@ fn decompression_bombs_are_checked_in_bounded_memory() {
         (codec, builder.build().expect("a batch"))
     });
     drop(zeros);
-    // The packed size is no reason to refuse.
+    // The compressed size must not cause a rejection.
     create_topic(&mut client, "bombs", 1, &[("max.message.bytes", "100000000")]);
     let strict =
         [("max.message.bytes", "100000000"), ("max.decompressed.message.bytes", "100000000")];
@@ -247,7 +247,7 @@ fn decompression_bombs_are_checked_in_bounded_memory() {
             produce::Request { transactional_id: None, acks: 1, timeout_ms: 30_000, topic_data };
         let answer = client.call(9, &request);
         let partition = &answer.responses[0].partition_responses[0];
-        // Kafka takes what its limit allows, and so do we.
+        // As in Kafka, only the topic's limit causes a rejection.
         assert_eq!(partition.error_code != 0, topic == "strict", "{codec:?} in {topic}");
         let grown = resident(&mut broker).saturating_sub(before);
         assert!(grown < GROWTH_MAX_KIB + 2 * size, "{codec:?}: grew by {grown} KiB");

@@ -1,7 +1,6 @@
-//! Moving in: the data of a real Apache Kafka is taken over, served, and given back.
+//! Migration: Barnabas imports and serves the data of a real Apache Kafka, which can later take it back.
 //!
-//! One Kafka is filled once (`tests/java/Moving.java`) and stopped; every test works on a copy of
-//! its own.
+//! One Kafka is populated (`tests/java/Moving.java`) and stopped. Each test works on its own copy.
 
 mod formatted;
 mod killed;
@@ -24,11 +23,12 @@ use tests::moving::moving;
 use tests::secured::AUTHORIZER;
 use tests::tool::{Answer, output_of, run, run_with_input};
 
-/// A Kafka that has stopped, and what its clients saw before.
+/// A populated and stopped Kafka.
 struct Filled {
     kafka: StoppedKafka,
+    /// The state that clients saw before the shutdown.
     told: String,
-    /// What an import said while it ran.
+    /// The output of an import that was attempted while Kafka was running.
     while_running: String,
 }
 
@@ -49,13 +49,13 @@ fn filled() -> &'static Filled {
     })
 }
 
-/// `barnabas storage import`.
+/// Runs `barnabas storage import`.
 pub(crate) fn import(path: &Path, more: &[&str]) -> Answer {
     let mut command = Command::new(barnabas_binary());
     output_of(command.args(["storage", "import"]).arg(path).args(more), "")
 }
 
-/// Kafka's own file.
+/// Returns the path of Kafka's config file.
 pub(crate) fn server_properties(directory: &Path) -> PathBuf {
     directory.join("server.properties")
 }
@@ -64,13 +64,13 @@ fn log_dirs(directory: &Path) -> [PathBuf; 2] {
     ["data", "data2"].map(|name| directory.join(name))
 }
 
-/// A node of ours on the log directories of that Kafka.
+/// Returns a Barnabas node that uses the log directories of `kafka`.
 fn node_on(kafka: &StoppedKafka) -> Node {
     let [one, two] = log_dirs(kafka.directory());
     Node::new().with("log.dirs", &format!("{},{}", one.display(), two.display()))
 }
 
-/// Every file below Kafka's log directories with its bytes, and every folder.
+/// Returns every file with its content, and every folder, below Kafka's log directories.
 fn contents(kafka: &StoppedKafka) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut folders: Vec<PathBuf> = log_dirs(kafka.directory()).into();
@@ -89,7 +89,7 @@ fn contents(kafka: &StoppedKafka) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-/// Line by line, so that a difference can be found in the output.
+/// Compares line by line, so that a failure shows the differing line.
 fn same_lines(ours: &str, kafkas: &str) {
     for (ours, kafkas) in ours.lines().zip(kafkas.lines()) {
         assert_eq!(ours, kafkas);
@@ -139,7 +139,7 @@ fn everything_moves_and_is_served() {
     let broker = node.start();
     same_lines(&moving("tell", &broker.bootstrap()), &filled.told);
     serves_on(&broker.bootstrap());
-    // Kafka deletes from this topic by itself, and nobody does here.
+    // Kafka prunes this topic itself, whereas Barnabas relies on compaction.
     wait_until("the share group state topic is compacted", || {
         let resource = DescribeConfigsResource {
             resource_type: configs::TOPIC,
@@ -159,7 +159,7 @@ fn everything_moves_and_is_served() {
     broker.stop();
 }
 
-/// A moved topic takes records, a moved group goes on where it was.
+/// Checks that an imported topic accepts records and that an imported group resumes from its offset.
 fn serves_on(bootstrap: &str) {
     let _ = run_with_input(
         "kafka-console-producer",

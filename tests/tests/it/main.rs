@@ -1,7 +1,7 @@
-//! Every test that looks at the product from outside, in one binary.
+//! All end-to-end tests, in one binary.
 //!
-//! `against.rs` runs one scenario against Barnabas and against Apache Kafka and compares what they
-//! said; the other modules hold the scenarios, by client.
+//! `against.rs` runs a scenario against Barnabas and Apache Kafka and compares the results. The other modules contain
+//! the scenarios.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests")]
 

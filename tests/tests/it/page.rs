@@ -1,4 +1,4 @@
-//! The page as people use it, in a real browser, and whom its API answers.
+//! The web console in a real browser, and access control for its API.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -23,10 +23,10 @@ use tests::transactions::Producer;
 
 use crate::commands::records::registry;
 
-/// JavaScript has no such number: it would become ...450000.
+/// A JavaScript number cannot represent this value. It would be rounded to ...450000.
 const LONG_NUMBER: &str = "1234567890123450014";
 
-/// What the broker refuses is said in the dialog.
+/// Checks that the dialog shows the broker's error.
 fn make_a_mistake(browser: &mut Browser) {
     browser.run(
         "location.hash = '#/topics'; (await having('button', 'New topic')).click();
@@ -41,7 +41,7 @@ fn make_a_mistake(browser: &mut Browser) {
     assert!(refused.as_str().unwrap().len() > 10, "{refused}");
 }
 
-/// Byte for byte, though a field of a page has no \r.
+/// Checks that a copied record is identical, although a form field cannot hold a carriage return.
 fn a_record_is_written_again(browser: &mut Browser, client: &mut Client) {
     let _ = create_topic(client, "lines", 1, &[]);
     produce(client, "lines", &["one\r\ntwo"]);
@@ -55,7 +55,7 @@ fn a_record_is_written_again(browser: &mut Browser, client: &mut Client) {
     assert_eq!(values.as_str(), Some("one\r\ntwo|one\r\ntwo"));
 }
 
-/// Who looked while it was open goes on before it.
+/// Checks that a reader positioned during an open transaction sees its records after the commit.
 fn a_transaction_is_seen_when_it_ends(address: &str, client: &mut Client) {
     let _ = create_topic(client, "paid", 1, &[]);
     let mut payer = Producer::begin(client, "payer");
@@ -88,7 +88,7 @@ fn people_look_at_records_groups_and_mistakes() {
     let large = format!("{{\"id\":{LONG_NUMBER},\"rest\":\"{}end\"}}", "x".repeat(100_000));
     produce(&mut client, "orders", &["first", &large]);
     let _ = create_topic(&mut client, "readings", 1, &[]);
-    // 42 and 43, by a schema of Avro.
+    // 42 and 43, encoded with an Avro schema.
     produce(&mut client, "readings", &["\0\0\0\0\x07\x02T", "\0\0\0\0\x07\x02V"]);
     commit(&mut client, "billing", 1);
 
@@ -96,7 +96,7 @@ fn people_look_at_records_groups_and_mistakes() {
     browser.run(
         "(await having('nav a', 'Topics')).click(); (await having('td a', 'orders')).click();",
     );
-    // The beginning of a large value comes with the list, all of it when somebody looks.
+    // The list contains only the start of a large value. The rest is loaded on click.
     browser.run(
         "(await having('.records tr', 'first')); (await having('.records tr', 'xxx')).click();",
     );
@@ -106,7 +106,7 @@ fn people_look_at_records_groups_and_mistakes() {
     browser.run("(await having('button', 'Live')).click(); await having('[role=status]', 'live');");
     produce(&mut client, "orders", &["while you look"]);
     browser.run("await having('.records tr', 'while you look');");
-    // Who knows only some partitions, because there were no more, sees all.
+    // A cursor that omits partitions, for example newly added ones, still covers all of them.
     let newest = answer(&address, "GET /api/topics/orders/records?newest=1:0", "Host: localhost");
     assert!(newest.contains("while you look"), "{newest}");
     browser.run(
@@ -132,7 +132,7 @@ fn people_look_at_records_groups_and_mistakes() {
     browser.run(
         "location.hash = '#/cluster'; await having('td', 'active'); await having('.empty', 'No partition moves');",
     );
-    // From anywhere to anything by some letters.
+    // The quick search jumps to any resource by a part of its name.
     browser.run(
         "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'k', ctrlKey: true, bubbles: true }));
          type(await until(() => document.querySelector('.find input')), 'din');
@@ -144,7 +144,7 @@ fn people_look_at_records_groups_and_mistakes() {
         pictures(&mut browser, &mut client);
     }
 
-    // A live view outlives the node, and learns what may be done since it is back.
+    // A live view survives a restart and picks up the changed write permission.
     browser.run(
         "location.hash = '#/topics/orders/records?live=true'; await having('[role=status]', 'live');
          await having('button', 'Write');",
@@ -170,7 +170,7 @@ fn only_own_pages_and_people_with_a_right_are_answered() {
     assert_eq!(status("GET /metrics", "Host: evil.example"), 200);
     assert_eq!(status("GET /readyz", "Host: evil.example"), 200);
     assert_eq!(status("GET /api/topics", "Host: localhost\r\nSec-Fetch-Site: cross-site"), 403);
-    // Programs read every answer the same way.
+    // All errors have the same JSON format.
     for (wrong, why) in [
         ("/api/topics?from=-1", "invalid digit"),
         ("/api/group?group=none", "group none does not exist"),
@@ -185,7 +185,7 @@ fn only_own_pages_and_people_with_a_right_are_answered() {
     broker.stop();
 }
 
-/// Who would not get in as a Kafka client does not by the page.
+/// The console requires the same credentials as the Kafka API.
 #[test]
 fn a_secured_node_asks_who_is_there() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
@@ -202,7 +202,7 @@ fn a_secured_node_asks_who_is_there() {
     assert_eq!(status(&address, "GET /api/topics", "Host: localhost"), 401);
     assert_eq!(status(&address, "GET /api/topics/secret/records", "Host: localhost"), 401);
 
-    // Whoever forgets the s is sent on.
+    // Plain HTTP on the HTTPS port is redirected.
     assert_eq!(status(&encrypted, "GET /", "Host: localhost"), 307);
     let mut browser = Browser::open(&format!("https://{encrypted}/#/topics"));
     let mut log_in = |user: &str, password: &str, then: &str| {
@@ -222,13 +222,13 @@ fn a_secured_node_asks_who_is_there() {
     broker.stop();
 }
 
-/// The status of the answer to a request with this line and these headers.
+/// Sends a request and returns the response status.
 fn status(address: &str, line: &str, more: &str) -> u16 {
     let answer = answer(address, line, more);
     answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a response")
 }
 
-/// All of the answer.
+/// Sends a request with this request line and headers, and returns the whole response.
 pub(crate) fn answer(address: &str, line: &str, more: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     let end = if more.contains("\r\n\r\n") { "" } else { "\r\n\r\n" };
@@ -287,7 +287,7 @@ fn committed(client: &mut Client, group: &str) -> i64 {
     client.call(7, &request).topics[0].partitions[0].committed_offset
 }
 
-/// The pictures in `docs/`, of a cluster that has something to do.
+/// Takes the screenshots in `docs/` while producing some traffic.
 fn pictures(browser: &mut Browser, client: &mut Client) {
     let _ = create_topic(client, "letters", 3, &[]);
     let order = |number: u64| {

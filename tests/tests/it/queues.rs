@@ -1,5 +1,5 @@
-//! Share groups with Java's share consumer: the same as with Apache Kafka, and many consumers that come, go and die
-//! while brokers are killed.
+//! Share groups with the Java share consumer: a comparison with Apache Kafka, and a stress test with failing consumers
+//! and brokers.
 
 use crate::against::both;
 use protocol_codec::Uuid;
@@ -19,7 +19,7 @@ fn records_go_through_hands_as_in_kafka() {
     both(|bootstrap| {
         let mut queue = java(&kafka_tools(), "Queue.java");
         let hands = output_of(queue.args(["hands", bootstrap]), "").ok();
-        // With nobody in the group an operator moves it, and ends it.
+        // Once the group is empty, an operator resets its offsets and deletes it.
         let steps = [
             "--reset-offsets --topic queue-letters --to-earliest --execute",
             "--describe",
@@ -37,14 +37,14 @@ fn records_go_through_hands_as_in_kafka() {
     });
 }
 
-/// Each node is killed in turn, and with it a leader of the topic and a share coordinator, most often another's. Others
-/// of the group hang, or die with what they have.
+/// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
+/// partitions. Meanwhile, some members hang or disconnect while they hold records.
 #[test]
 fn every_record_is_accepted_once_or_a_dead_letter_whoever_dies() {
     let mut cluster = Cluster::start(&[("group.share.min.record.lock.duration.ms", "1000")]);
     let mut queue = java(&kafka_tools(), "Queue.java");
     queue.args(["race", &cluster.bootstrap(), "10"]);
-    // It remembers each record, of which the long form has millions.
+    // The program tracks every record, and the long form has millions.
     queue.env("_JAVA_OPTIONS", "-Xmx3g");
     let mut racing = Process::start("queue", &mut queue);
     wait_for_more(&racing);
@@ -97,14 +97,14 @@ fn a_dead_letter_waits_for_its_topic_however_long_that_is_away() {
     assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");
 }
 
-/// Waits for the next report of the race, which comes with every 500 records.
+/// Waits for the workload's next progress report, which it prints every 500 records.
 fn wait_for_more(racing: &Process) {
     let count = |line: &str| line.strip_prefix("settled so far: ")?.parse::<u64>().ok();
     let so_far = racing.output().lines().filter_map(count).max().unwrap_or(0);
     let _ = racing.wait_for_line(&format!("settled so far: {}", so_far + 500));
 }
 
-/// Has a member of the group take records of a partition, and say nothing of them.
+/// Acquires records of a partition as a group member that never acknowledges them.
 fn take_some(cluster: &Cluster, partition: i32) -> Client {
     wait_until("a member gets records", || {
         let leader = cluster.leader("race", usize::try_from(partition).ok()?, -1);

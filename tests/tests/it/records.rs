@@ -1,4 +1,4 @@
-//! Record batches against Kafka's own classes, by `tests/java/RecordBatches.java`.
+//! Record batches compared with Kafka's own classes, through `tests/java/RecordBatches.java`.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ mod differential;
 #[path = "../../../protocol-codec/tests/it/records/text.rs"]
 mod text;
 
-/// Runs the Java program and returns what it wrote.
+/// Runs the Java program and returns its output file.
 fn java(mode: &str, input: Option<&[u8]>) -> String {
     let directory = tempfile::tempdir().unwrap();
     let (from, to) = (directory.path().join("in"), directory.path().join("out"));
@@ -33,7 +33,7 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
-/// A batch that uses everything: keys, nulls, headers, a record larger than every window.
+/// Builds a batch with keys, nulls, headers and a record larger than any compression window.
 fn rich(builder: BatchBuilder) -> Bytes {
     let mut builder = builder;
     let large: Vec<u8> = (0..100_000_u32).map(|at| (at / 999) as u8 ^ (at % 5) as u8).collect();

@@ -1,4 +1,4 @@
-//! Damaged files under a real broker: what it refuses, what it cuts, and the repair by hand.
+//! Corrupt files in a real broker: when it takes a partition offline, when it truncates, and manual repair.
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -14,7 +14,7 @@ use tests::process::PATIENCE;
 
 const TOPIC: &str = "damaged";
 
-/// Sends `count` records, each acknowledged before the next, so each is a batch of its own.
+/// Sends `count` records one at a time, so that each is its own batch.
 fn produce(node: &Node, first: usize, count: usize) {
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", node.bootstrap())
@@ -30,7 +30,7 @@ fn produce(node: &Node, first: usize, count: usize) {
     }
 }
 
-/// The values of the topic, up to the end that the broker names.
+/// Consumes all values up to the high watermark.
 fn consume(node: &Node) -> Vec<String> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", node.bootstrap())
@@ -85,7 +85,7 @@ fn damage_in_durable_records_is_repaired_by_hand() {
     assert!(sound.status.success(), "{}", text(&sound.stdout));
     assert_eq!(text(&sound.stdout), "nothing to repair\n");
 
-    // The file ends in the middle of what was acknowledged.
+    // Truncate the file in the middle of the acknowledged records.
     let whole = std::fs::read(log(&node)).expect("the log exists");
     let size = whole.len() / 20;
     let damaged = &whole[..12 * size + size / 2];
@@ -95,7 +95,7 @@ fn damage_in_durable_records_is_repaired_by_hand() {
     let refused = repair(&node, &[]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("Stop it first"), "{}", text(&refused.stderr));
-    // The partition is offline, and nothing in it is touched; another topic is served.
+    // The partition is offline, so the broker must not modify its files.
     broker.stop();
     assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);
 

@@ -1,4 +1,4 @@
-//! What a topic's settings do to records that are produced, and how they are found by their times.
+//! How topic configs rewrite produced records, and offset lookup by timestamp.
 
 use bytes::Bytes;
 use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
@@ -8,10 +8,10 @@ use tests::topics::create_topic;
 
 use crate::against::{Session, wire};
 
-/// Long ago for every test run.
+/// A fixed past timestamp.
 const TIME: i64 = 1_700_000_000_000;
 
-/// A topic with one partition and these settings, which is served.
+/// Creates a topic with one partition and waits until it is served.
 fn topic(session: &mut Session, name: &str, configs: &[(&str, &str)]) {
     create_topic(&mut session.client, name, 1, configs);
     session.settle();
@@ -47,7 +47,7 @@ fn produced(
     answer.responses.remove(0).partition_responses.remove(0)
 }
 
-/// The record at or after a time, as offset and time.
+/// Returns the error code, offset and timestamp of the first record at or after `timestamp`.
 fn found(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i64) {
     let partition = list_offsets::ListOffsetsPartition {
         timestamp,
@@ -62,8 +62,7 @@ fn found(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i64) 
     (partition.error_code, partition.offset, partition.timestamp)
 }
 
-/// What lies in the log: of each batch its header, as far as it does not depend on the run, and its
-/// records.
+/// Describes each batch in the log: the deterministic header fields and the records.
 fn written(session: &mut Session, topic: &str) -> Vec<String> {
     let partition = fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = fetch::FetchTopic {
@@ -83,7 +82,7 @@ fn written(session: &mut Session, topic: &str) -> Vec<String> {
             let record = record.expect("a record");
             let time = match header.max_timestamp < TIME + 1_000_000 {
                 true => header.timestamp_of(record.timestamp_delta),
-                // The broker's clock.
+                // The timestamp comes from the broker's clock.
                 false => -2,
             };
             format!("{time} {:?} {}", record.key, record.value.map_or(0, <[u8]>::len))
@@ -111,7 +110,7 @@ fn times_out_of_range_are_refused_record_by_record() {
                     let records = batch(BatchBuilder::new().compression(kind, None), times);
                     let mut answer = produced(session, topic, records);
                     for error in &mut answer.record_errors {
-                        // The range around the broker's clock follows.
+                        // Remove the valid range, which depends on the broker's clock.
                         let text = error.batch_index_error_message.take().unwrap_or_default();
                         let said = text.split("within").next().unwrap_or_default();
                         error.batch_index_error_message = Some(said.into());

@@ -1,13 +1,12 @@
-//! Our messages against those of crate `kafka-protocol`, a second implementation.
+//! Cross-checks our message codec against the `kafka-protocol` crate, an independent implementation.
 //!
-//! Messages with random values are made from the schemas alone, without either codec. Both must
-//! read each of them to its end and write it again as the same bytes.
+//! Random messages are generated from the schemas without either codec. Both must decode each message completely and
+//! encode it to the same bytes.
 //!
-//! `kafka-protocol` 0.18 knows Kafka 4.1, so versions that came later are left out. What it does
-//! differently from Kafka stands in `DEFECTS`; there the golden messages, made by Kafka itself, are on
-//! our side. Other defects of it, which valid messages do not show: it allocates what an array
-//! announces (a Metadata request of 4 bytes asks for 155 GB), decompresses without a limit, and
-//! loses record headers with equal keys. So it is never near a socket.
+//! `kafka-protocol` 0.18 supports Kafka 4.1, so later versions are skipped. `DEFECTS` lists where it differs from
+//! Kafka; Kafka's golden messages confirm our behavior there. The crate is never used on a socket, because it trusts
+//! array lengths (a 4-byte Metadata request allocates 155 GB), decompresses without a limit and drops record headers
+//! with duplicate keys.
 
 mod generate;
 #[allow(dead_code, unreachable_pub, reason = "only the generator of protocol-codec uses all of it")]
@@ -26,11 +25,11 @@ use protocol_codec::messages::{AnyRequest, AnyResponse};
 use protocol_codec::wire::{Reader, Writer};
 use tests::environment::workspace;
 
-/// Random messages for each API, version and direction.
+/// The number of random messages per API, version and direction.
 const ROUNDS: u64 = 40;
 
-/// What `kafka-protocol` 0.18 does differently from Kafka 4.4: API, direction and version. Both are
-/// versions that were drafts in Kafka 4.0: it lists them, but its structs end one version earlier.
+/// Where `kafka-protocol` 0.18 differs from Kafka 4.4. Both versions were drafts in Kafka 4.0: the crate lists them,
+/// but its structs end one version earlier.
 const DEFECTS: [(ApiKey, &str, i16); 2] =
     [(ApiKey::OffsetCommit, "request", 10), (ApiKey::OffsetFetch, "request", 10)];
 

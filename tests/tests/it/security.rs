@@ -1,4 +1,4 @@
-//! Who gets in, and what he may do there: TLS, SASL, ACLs and quotas as clients meet them.
+//! Authentication, authorization and resource limits as clients see them: TLS, SASL, ACLs and quotas.
 
 mod acls;
 mod caches;

@@ -1,4 +1,4 @@
-//! Starting and stopping: what users see when it works, and the one sentence when it does not.
+//! Startup and shutdown: the log output on success, and the error message on failure.
 
 use protocol_codec::messages::{delete_topics, fetch, metadata};
 use rustix::process::Signal;
@@ -12,7 +12,7 @@ use tests::ports::free_port;
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
-/// A start that must fail with exit code 1 and a message that holds all the given words.
+/// Asserts that startup fails with exit code 1 and a short message that contains all `expected` texts.
 fn refused(node: &Node, words: &[&str]) {
     let mut broker = node.launch();
     let status = broker.process().wait_for_end();
@@ -76,7 +76,7 @@ fn a_port_in_use_is_named() {
     refused(&node, &[port.trim_start_matches("127.0.0.1:"), "in use"]);
 }
 
-/// Who reads JSON from stderr gets nothing else there, whatever stands in the way of a start.
+/// With the JSON log format, startup errors are JSON too, so that stderr stays parsable.
 #[test]
 fn refusals_are_json_where_the_log_is() {
     let json = || Node::new().with("barnabas.log.format", "json");
@@ -138,12 +138,11 @@ fn a_controlled_stop_leaves_the_marker_and_frees_the_port() {
     broker.stop();
 }
 
-/// What each signal does to Kafka 4.4's process. One that was ignored when it began, as nohup does
-/// it, stays so.
+/// Signals have the same effect as on Kafka 4.4. A signal that was ignored at startup, as with `nohup`, stays ignored.
 #[test]
 fn signals_do_what_they_do_to_kafka() {
     for signal in [Signal::INT, Signal::HUP] {
-        // A test that runs in the background may have inherited ignored ones.
+        // A test that runs in the background may have inherited ignored signals.
         let node = Node::new().run_by(&["env", "--default-signal"]);
         let mut broker = node.start();
         broker.process().signal(signal);
@@ -180,7 +179,7 @@ fn version_and_help_are_printed() {
     assert!(help.contains("server"), "{help}");
 }
 
-/// Prometheus reads what dashboards know.
+/// The Prometheus endpoint uses the metric names that Kafka dashboards expect.
 #[test]
 fn metrics_are_served_when_asked_for() {
     let address = format!("127.0.0.1:{}", free_port());
@@ -195,7 +194,7 @@ fn metrics_are_served_when_asked_for() {
         said
     };
     assert!(get("/elsewhere").starts_with("HTTP/1.1 404"));
-    // A request has a row from its first use on.
+    // An API's request metrics appear on its first use.
     let _ = Client::connect(&broker.bootstrap()).call(9, &metadata::Request::default());
     let said = get("/metrics");
     assert!(said.starts_with("HTTP/1.1 200"), "{said}");
@@ -208,7 +207,7 @@ fn metrics_are_served_when_asked_for() {
     ] {
         assert!(said.contains(name), "{name} is not in: {said}");
     }
-    // What is counted of a topic goes with it.
+    // A topic's metrics are removed with the topic.
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, "fleeting", 1, &[]);
     let topics = vec![fetch::FetchTopic {

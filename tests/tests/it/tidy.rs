@@ -1,15 +1,15 @@
-//! The rules of the house that a program can check. CONTRIBUTING.md says them in words.
+//! Checks the repository conventions from CONTRIBUTING.md that can be automated.
 
 use std::path::{Path, PathBuf};
 use tests::environment::workspace;
 
-/// Lines a file may have. Past this a file is a hall: split it by operation.
+/// The maximum length of a source file. Split longer files by operation.
 const FILE_LINES_MAX: usize = 600;
 
-/// The crates in their one order; each may use only those before it.
+/// The crates in dependency order. Each may use only earlier ones.
 const CRATES: [&str; 5] = ["protocol-codec", "storage", "controller", "broker", "tests"];
 
-/// Code that decides. It may not touch files, sockets, clocks or chance.
+/// Deterministic code, which must not use files, sockets, clocks or randomness.
 const PURE: [&str; 12] = [
     "protocol-codec/src",
     "controller/src/state",
@@ -25,11 +25,11 @@ const PURE: [&str; 12] = [
     "storage/src/log/producer_state",
 ];
 
-/// What pure code may not name.
+/// Paths that pure code must not mention.
 const IMPURE_WORDS: [&str; 6] =
     ["std::fs", "std::net", "Instant::now", "SystemTime::now", "tokio::time", "rand::"];
 
-/// Marks of unfinished work, spelled so that this file does not hold them.
+/// Markers of unfinished work, split so that this file does not match them.
 const UNFINISHED: [&str; 5] = [
     concat!("to", "do!("),
     concat!("unimpl", "emented!("),
@@ -50,7 +50,7 @@ fn rust_files(below: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// All Rust files of the workspace with their path below its root and their text.
+/// Returns the relative path and the content of every Rust file in the workspace.
 fn sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
     for crate_name in CRATES {
@@ -123,7 +123,7 @@ fn crate_arrows_point_one_way() {
     }
 }
 
-/// The rooms of `storage`, lowest first; each may use only those before it.
+/// The modules of `storage`, lowest first. Each may use only earlier ones.
 const ROOMS: [&str; 9] =
     ["fs", "files", "data_dirs", "segment", "journal", "log", "cleaner", "log_manager", "inspect"];
 
@@ -141,7 +141,7 @@ fn arrows_between_rooms_point_one_way() {
         let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
         for line in lines {
             let used = line.split("crate::").nth(1).unwrap_or_default();
-            // The front door has names of all rooms.
+            // The crate root re-exports items from all layers.
             let is_front = used.starts_with(|c: char| c.is_uppercase() || c == '{')
                 && !used.starts_with("TopicPartition;");
             let later =
@@ -154,8 +154,8 @@ fn arrows_between_rooms_point_one_way() {
     complain(&format!("the layer order is {}", ROOMS.join(" <- ")), &offenders);
 }
 
-/// What parses bytes of strangers must not be able to panic: the compiler holds the rule, this test
-/// holds the compiler to it. `unwrap` is denied for all crates.
+/// Code that parses untrusted bytes must not panic. Clippy enforces that, and this test checks that the lints stay
+/// enabled. `unwrap` is denied in all crates.
 #[test]
 fn codec_and_storage_deny_panics() {
     for (name, lints) in [
@@ -174,7 +174,7 @@ fn codec_and_storage_deny_panics() {
     assert!(workspace_lints.contains("unwrap_used = \"deny\""));
 }
 
-/// Links to other files, and the paths of the sources that the pages name.
+/// Checks relative links and source paths in the Markdown files.
 #[test]
 fn what_the_pages_point_at_is_there() {
     let pages = ["", "docs"].iter().flat_map(|place| std::fs::read_dir(workspace().join(place)));
@@ -201,7 +201,7 @@ fn what_the_pages_point_at_is_there() {
     complain("broken links in the documentation", &lost);
 }
 
-/// A newcomer finds an API's fields, its answer and its test by its name.
+/// Each API has a schema, a handler and a test file that are named after it.
 #[test]
 fn every_served_api_has_its_three_files() {
     let dispatch = std::fs::read_to_string(workspace().join("broker/src/dispatch.rs")).unwrap();

@@ -1,9 +1,9 @@
-//! Transactions on the wire: every order of calls beside Kafka (`orders`), what clients lean on
-//! (`promises`), and here a log that Kafka wrote, with transactions of every fate.
+//! Protocol-level transaction tests. `orderings` compares every call order with Kafka, and `guarantees` covers what
+//! clients rely on. This file tests serving a transactional log that Kafka wrote.
 //!
-//! A real Kafka gets committed, aborted, overlapping and open transactions, old clients' and new
-//! ones' (KIP-890), over several segments. Its partition is then laid into a Barnabas as after a
-//! kill, with its indexes and without them, and the same questions are asked of both.
+//! A real Kafka receives committed, aborted, overlapping and open transactions of both protocol versions (KIP-890),
+//! across several segments. Its partition is then copied into a killed Barnabas, with and without indexes, and both
+//! receive the same requests.
 
 mod delayed_markers;
 mod kafkas;
@@ -30,8 +30,8 @@ use kafkas::Transactions;
 
 const TOPIC: &str = "transactions";
 
-/// Everything that a client can ask about the partition. Leader epochs are left out: Barnabas
-/// raises them after an unclean stop.
+/// Records all responses about the partition. Leader epochs are omitted, because Barnabas increments them after an
+/// unclean shutdown.
 fn answers(bootstrap: &str, topic_id: Uuid) -> String {
     let mut client = Client::connect(bootstrap);
     let mut text = String::new();
@@ -67,7 +67,7 @@ fn list_offsets(timestamp: i64, isolation_level: i8) -> list_offsets::Request {
     list_offsets::Request { replica_id: -1, isolation_level, topics, ..Default::default() }
 }
 
-/// The end for readers of this isolation.
+/// Returns the end offset for this isolation level.
 fn latest(client: &mut Client, isolation_level: i8) -> i64 {
     let answer = client.call(5, &list_offsets(-1, isolation_level));
     let partition = &answer.topics[0].partitions[0];
@@ -75,8 +75,7 @@ fn latest(client: &mut Client, isolation_level: i8) -> i64 {
     partition.offset
 }
 
-/// The offsets of the records that a consumer hands out, who goes over the whole log and knows of
-/// aborted transactions what the answers say, as Kafka's does.
+/// Returns the offsets that a consumer would deliver from the whole log. It filters aborted transactions like Kafka's.
 fn consumed(client: &mut Client, isolation_level: i8) -> Vec<i64> {
     let (mut offset, mut seen) = (0, Vec::new());
     loop {
@@ -89,7 +88,7 @@ fn consumed(client: &mut Client, isolation_level: i8) -> Vec<i64> {
             return seen;
         }
         let mut skipped = BTreeSet::new();
-        // The last one may be cut.
+        // The last batch may be truncated.
         for batch in split_batches(bytes).map_while(Result::ok) {
             let header = *batch.header();
             aborted.retain(|txn| {
@@ -126,8 +125,8 @@ fn request(
     fetch::Request { isolation_level, min_bytes: 0, topics: vec![topic], ..Default::default() }
 }
 
-/// A fetch's answer, with length and checksum for the records. The order of the aborted
-/// transactions is that of their markers in Kafka, and means nothing.
+/// Formats a Fetch response, with the records as length and checksum. Aborted transactions are sorted, because their
+/// order is irrelevant.
 fn fetched(
     client: &mut Client,
     topic_id: Uuid,
@@ -157,7 +156,7 @@ fn fetched(
     )
 }
 
-/// The files of a partition that Kafka wrote, but for those that say whose it is.
+/// Replaces a partition's files with those that Kafka wrote, except for `partition.metadata`.
 fn lay_in(from: &Path, to: &Path, with_indexes: bool) {
     for entry in fs::read_dir(to).expect("a partition") {
         let path = entry.expect("an entry").path();
@@ -196,7 +195,7 @@ fn lines_that_differ(ours: &str, theirs: &str) -> String {
 
 #[test]
 fn what_kafka_wrote_is_served_as_kafka_serves_it() {
-    // Small segments, so that the transactions lie over several of them.
+    // Small segments make the transactions span several of them.
     let kafka = Kafka::start(&[
         ("log.segment.bytes", "1048576"),
         ("transaction.state.log.num.partitions", "1"),
@@ -214,7 +213,7 @@ fn what_kafka_wrote_is_served_as_kafka_serves_it() {
         let mut client = Client::connect(&broker.bootstrap());
         let topic_id = create_topic(&mut client, TOPIC, 1, &[]).topic_id;
         drop(client);
-        // One batch brings the directory into being.
+        // The first batch creates the partition directory.
         kafkas::plain(&mut Client::connect(&broker.bootstrap()), TOPIC);
         broker.kill();
         let partition = node.data().join(format!("{TOPIC}-0"));
@@ -226,7 +225,7 @@ fn what_kafka_wrote_is_served_as_kafka_serves_it() {
         broker.stop();
         assert_eq!(txn_indexes(&partition), kafkas_indexes);
 
-        // And once more, from what Barnabas has written itself.
+        // Check again with the files that Barnabas wrote at shutdown.
         let broker = node.start();
         let ours = answers(&broker.bootstrap(), topic_id);
         assert!(ours == theirs, "{}", lines_that_differ(&ours, &theirs));

@@ -1,4 +1,4 @@
-//! The pages for newcomers: what they have people type is run as it stands, and says what they show.
+//! Runs the commands in the introductory documentation verbatim and checks the output that it shows.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,7 +8,7 @@ use tests::barnabas::Node;
 use tests::environment::{barnabas_binary, workspace};
 use tests::tool::output_of;
 
-/// What stands in the blocks of a page that begin with this word after the fence.
+/// Returns the fenced code blocks of a Markdown page that have this language tag.
 pub(crate) fn blocks(page: &str, word: &str) -> Vec<String> {
     let fence = format!("```{word}\n");
     let begun = page.split(&fence).skip(1);
@@ -26,7 +26,7 @@ fn goes_as_told(page: &str) {
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
     let mut bash = Command::new("timeout");
     bash.args(["120", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
-    // Others may run nodes here too.
+    // Other tests run nodes on this machine too.
     let said = output_of(bash.env("BARNABAS_BOOTSTRAP", node.bootstrap()), "").ok();
     let shown = blocks(&page, "text");
     assert!(!shown.is_empty());

@@ -1,8 +1,7 @@
-//! What can be asked of a cluster and done to it, by Kafka's protocol: the admin client behind the commands and the
-//! page, one file a noun.
+//! The admin client behind the CLI and the web console, with one module per resource type.
 //!
-//! Each function is one operation on a [`Cluster`](crate::client::cluster::Cluster), whoever's it is. What it returns
-//! can be written as JSON: names and shapes of the fields are an interface for programs, to which only is added.
+//! Each function is one operation on a [`Cluster`](crate::client::cluster::Cluster), which may be any Kafka-compatible
+//! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
 
 pub mod acls;
 mod asking;
@@ -22,6 +21,5 @@ pub mod topics;
 pub mod transactions;
 pub mod users;
 
-/// For how long the cluster may work at a change before it answers that it is not through, in ms. Kafka's clients
-/// give it as long.
+/// The server-side timeout of admin requests. Kafka's clients use the same default.
 const TIMEOUT_MS: i32 = 30_000;

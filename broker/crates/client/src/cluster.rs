@@ -1,8 +1,7 @@
-//! A whole cluster as a client sees it: any broker, the controller, whoever coordinates a group.
+//! A cluster-level client that routes requests to any broker, the controller or a coordinator.
 //!
-//! It works with every cluster that speaks Kafka's protocol: each request goes out in the newest version that
-//! both sides know. A broker is connected to when it is first asked, by the address that it advertises, or
-//! as [`Route`] says where that cannot be reached from here.
+//! It works with any Kafka-compatible cluster: each request uses the highest version that both sides support.
+//! Connections are opened on first use, to the advertised address unless a [`Route`] overrides it.
 
 mod each;
 mod error;
@@ -28,55 +27,54 @@ pub use self::error::{ClusterError, check};
 use self::known::Known;
 use super::{Client, ClientConfig, ClientError, Security};
 
-/// The pause before an attempt is repeated; it doubles with each further one ...
+/// The initial retry backoff. It doubles after each attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// ... up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The last version of FindCoordinator that asks for one.
+/// The last FindCoordinator version that takes a single key.
 const VERSION_OF_ONE_KEY: i16 = 3;
 
-/// An address to begin with, and how its listener speaks. All brokers that are heard of there speak alike.
+/// A bootstrap server and its security settings, which also apply to all brokers discovered through it.
 #[derive(Clone, Debug)]
 pub struct Seed {
     pub address: Address,
     pub security: Security,
 }
 
-/// Where a broker is reached.
+/// Maps advertised addresses to the addresses that the client connects to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Route {
-    /// Where it says.
+    /// Uses the advertised address.
     #[default]
     Advertised,
-    /// All of them at the address that was begun with, as through a tunnel.
+    /// Uses the bootstrap address for every broker, for example through a tunnel.
     ViaBootstrap,
-    /// These somewhere else than they say, the others where they say.
+    /// Overrides the listed advertised addresses and leaves the others unchanged.
     Mapped(HashMap<Address, Address>),
 }
 
-/// Who is asked.
+/// The broker that a request is sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum To<'a> {
-    /// Any broker that answers.
+    /// Any reachable broker.
     Any,
-    /// The one that takes changes of the metadata. Kafka 4 brokers and ours pass them on, older ones do not.
+    /// The controller named in Metadata. Kafka 4 and Barnabas brokers forward metadata changes, but older ones do not.
     Controller,
-    /// The broker with this id.
+    /// The broker with this ID.
     Broker(i32),
-    /// The one that coordinates this.
+    /// The coordinator of this key.
     Coordinator(Coordinated, &'a str),
 }
 
-/// What has a coordinator.
+/// The key type of a FindCoordinator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Coordinated {
     Group,
     TransactionalId,
 }
 
-/// A cluster. Clones share its connections, which end with the last of them.
+/// A handle to a cluster. Clones share the connections, which close when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Cluster(Arc<Shared>);
 
@@ -84,13 +82,13 @@ pub struct Cluster(Arc<Shared>);
 struct Shared {
     config: ClientConfig,
     route: Route,
-    /// Where it was begun.
+    /// The bootstrap address that responded first.
     seed: Address,
     brokers: Mutex<HashMap<Address, Broker>>,
     known: Mutex<Known>,
 }
 
-/// A broker, with the versions that it speaks.
+/// A connection to a broker, with the API versions that the broker supports.
 #[derive(Clone, Debug)]
 pub struct Broker {
     client: Client,
@@ -98,10 +96,10 @@ pub struct Broker {
 }
 
 impl Cluster {
-    /// Connects to whichever of these answers first.
+    /// Connects to the first bootstrap server that responds.
     ///
     /// # Errors
-    /// Why none does.
+    /// `NoBrokerReachable` with the error for each address, or the error of the first ApiVersions or Metadata request.
     pub async fn connect(
         seeds: &[Seed],
         route: Route,
@@ -128,19 +126,22 @@ impl Cluster {
                 }
                 Ok(Err((address, ClusterError::Call(error)))) => failures.push((address, error)),
                 Ok(Err((_, other))) => return Err(other),
-                // It panicked, or the runtime ends.
+                // The task panicked, or the runtime is shutting down.
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }
         }
         Err(ClusterError::NobodyAnswers(failures))
     }
 
-    /// The address with which it was begun: of those, whoever answered first.
+    /// Returns the bootstrap address that responded first.
     pub fn seed(&self) -> &Address {
         &self.0.seed
     }
 
-    /// Asks, and waits for the answer, which may hold errors of its own.
+    /// Sends a request and waits for the response. Error codes inside the response are not checked.
+    ///
+    /// # Errors
+    /// The broker is unknown or unreachable, or does not support the API.
     pub async fn ask<R: Request>(
         &self,
         to: To<'_>,
@@ -149,7 +150,10 @@ impl Cluster {
         self.ask_up_to(i16::MAX, to, request).await
     }
 
-    /// The same in no newer version than this.
+    /// Like [`Self::send`], but uses at most `version`.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
     pub async fn ask_up_to<R: Request>(
         &self,
         version: i16,
@@ -189,7 +193,10 @@ impl Cluster {
         Err(ClusterError::NobodyAnswers(failures))
     }
 
-    /// What the cluster says of these topics, or of all. Whoever asks learns at once who leads what.
+    /// Fetches the metadata of `topics` (all topics if `None`) and refreshes the cached broker list.
+    ///
+    /// # Errors
+    /// No broker is reachable, or the request fails.
     pub async fn metadata(
         &self,
         topics: Option<&[&str]>,
@@ -208,7 +215,10 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// The broker with this id.
+    /// Returns the broker with this ID, refreshing the metadata if it is unknown.
+    ///
+    /// # Errors
+    /// `NoSuchBroker` if the refreshed metadata does not list it, or the error of the refresh.
     pub async fn broker(&self, id: i32) -> Result<Broker, ClusterError> {
         let known = self.0.known.lock().address(id);
         let address = match known {
@@ -221,17 +231,17 @@ impl Cluster {
         Ok(self.at(self.route(address)))
     }
 
-    /// The ids of the brokers that are there.
+    /// Returns the IDs of the brokers in the latest Metadata response.
     pub fn brokers(&self) -> Vec<i32> {
         self.0.known.lock().ids()
     }
 
-    /// For how long it may go unnoticed that a topic has got more partitions.
+    /// Returns the metadata refresh interval, which bounds how long new partitions go unnoticed.
     pub fn metadata_age_max(&self) -> Duration {
         self.0.config.metadata_age_max
     }
 
-    /// The cluster's id; old brokers do not tell it.
+    /// Returns the cluster ID, or `None` for old brokers that do not report it.
     pub fn id(&self) -> Option<String> {
         self.0.known.lock().cluster_id.clone()
     }
@@ -244,7 +254,7 @@ impl Cluster {
             Coordinated::Group => (coordinated::GROUP, "group"),
             Coordinated::TransactionalId => (coordinated::TRANSACTION, "transactional id"),
         };
-        // Later versions ask for many keys at once.
+        // Later versions take a batch of keys.
         let request = find_coordinator::Request { key: key.into(), key_type, ..Default::default() };
         let answer = self.ask_any(VERSION_OF_ONE_KEY, &request).await?;
         check(answer.error_code, answer.error_message.as_deref())
@@ -254,8 +264,11 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Repeats an attempt that may succeed a moment later, on another broker perhaps, for as long as one
-    /// request may take. Only for what does no harm when it is done twice.
+    /// Retries an idempotent operation on retriable errors for up to the request timeout, refreshing the metadata
+    /// between attempts.
+    ///
+    /// # Errors
+    /// The first non-retriable error, or the last error at the deadline.
     pub async fn persist<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
     where
         A: Future<Output = Result<T, ClusterError>>,
@@ -268,7 +281,7 @@ impl Cluster {
                     self.0.known.lock().forget_coordinators();
                     sleep(pause).await;
                     pause = (2 * pause).min(PAUSE_MAX);
-                    // Who does not answer now is asked again by the next attempt.
+                    // A failed refresh is repeated after the next attempt.
                     let _later = self.metadata(Some(&[])).await;
                 }
                 ended => return ended,
@@ -296,17 +309,23 @@ impl Broker {
         Self { client, versions: Arc::default() }
     }
 
-    /// Its one connection, for who pipelines requests.
+    /// Returns the underlying connection, for callers that pipeline requests.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Asks in the newest version that both sides know.
+    /// Sends a request in the highest version that both sides support.
+    ///
+    /// # Errors
+    /// The call fails, or the broker does not support the API.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClusterError> {
         self.call_up_to(i16::MAX, request).await
     }
 
-    /// The same in no newer version than this.
+    /// Like [`Self::call`], but uses at most `version`.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
     pub async fn call_up_to<R: Request>(
         &self,
         version: i16,
@@ -316,7 +335,10 @@ impl Broker {
         Ok(self.client.call(version, request).await?)
     }
 
-    /// The newest version of an API that both sides know, and that is no newer than this.
+    /// Returns the highest version of `api` that both sides support, up to `newest`.
+    ///
+    /// # Errors
+    /// `Unsupported` if there is no such version, or the error of the ApiVersions request.
     pub async fn version(&self, api: ApiKey, newest: i16) -> Result<i16, ClusterError> {
         let theirs = self.versions().await?.get(&api.code());
         let ours = api.versions();

@@ -1,4 +1,4 @@
-//! One connection to a peer: requests out, answers in, in the same order.
+//! One pipelined connection to a peer. Responses arrive in request order.
 
 mod login;
 
@@ -24,19 +24,19 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Call, ClientConfig, ClientError};
 
-/// Requests that may wait for their answers on one connection.
+/// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// A peer that lets many in at once may take so long.
+/// The SASL authentication timeout. It allows for a peer that authenticates many clients at once.
 const LOGIN_TIME: Duration = Duration::from_secs(10);
 
-/// Part of a session's life after which this node logs in again: what is under way has to end first.
+/// The fraction of the session lifetime after which to re-authenticate. The rest lets in-flight requests finish.
 const RENEWED_AFTER: f64 = 0.8;
 
-/// When this much waits to be written, no further request is taken.
+/// No further request is accepted while this many bytes are waiting to be written.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// Why a connection ended.
+/// The reason why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum End {
     #[error("the client was dropped")]
@@ -65,14 +65,14 @@ pub(super) struct Connection {
     in_flight: VecDeque<InFlight>,
     request_timeout: Duration,
     has_answered: bool,
-    /// Who this node is to the peer, and what it calls itself.
+    /// The SASL credentials, if the listener requires them.
     identity: Arc<ArcSwapOption<SaslIdentity>>,
     client_id: Arc<str>,
-    /// When it has to log in again.
+    /// The time of the next re-authentication.
     renew_at: Option<Instant>,
 }
 
-/// A request whose answer is to come.
+/// A request that is waiting for its response.
 #[derive(Debug)]
 struct InFlight {
     correlation_id: i32,
@@ -96,7 +96,7 @@ impl Connection {
         }
     }
 
-    /// Logs in, where the peer's listener has SASL. To be called while no request is under way.
+    /// Authenticates if SASL is configured. No request may be in flight.
     pub(super) async fn log_in(&mut self) -> Result<(), String> {
         let Some(identity) = self.identity.load_full() else { return Ok(()) };
         let client_id = self.client_id.clone();
@@ -107,13 +107,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the peer has answered anything.
+    /// Returns whether the peer has sent at least one response.
     pub(super) fn was_of_use(&self) -> bool {
         self.has_answered
     }
 
-    /// Has the system forget what it still holds for the peer, instead of trying for minutes to bring it there:
-    /// whoever sent it has been told that it failed, and may have gone on.
+    /// Makes the kernel discard unsent data instead of retransmitting it for minutes. The callers have already seen
+    /// these requests fail, so they must not arrive late.
     pub(super) fn abandon(&self) {
         if let Err(error) = SockRef::from(self.transport.socket()).set_linger(Some(Duration::ZERO))
         {
@@ -123,7 +123,7 @@ impl Connection {
         }
     }
 
-    /// Sends one request on a connection that has no other, and waits for its answer.
+    /// Sends one request on an idle connection and waits for the response.
     pub(super) async fn exchange(&mut self, request: Bytes) -> Result<Bytes, End> {
         self.output.push(request);
         self.output.write_all(&mut self.transport).await?;
@@ -136,7 +136,7 @@ impl Connection {
         }
     }
 
-    /// Carries calls until the connection ends; those without an answer fail then.
+    /// Processes calls until the connection closes, then fails all in-flight requests.
     pub(super) async fn serve(&mut self, peer: &Address, calls: &mut mpsc::Receiver<Call>) -> End {
         let end = loop {
             if let Err(end) = self.turn(calls).await {
@@ -151,7 +151,7 @@ impl Connection {
         end
     }
 
-    /// Waits for one thing to happen and does it.
+    /// Waits for one event and handles it.
     async fn turn(&mut self, calls: &mut mpsc::Receiver<Call>) -> Result<(), End> {
         let is_due = self.renew_at.is_some_and(|at| at <= Instant::now());
         if is_due && self.in_flight.is_empty() {
@@ -209,12 +209,12 @@ impl Connection {
         });
     }
 
-    /// Writes what the socket takes. True: nothing is left.
+    /// Writes as much as the socket accepts. Returns `true` if the output is drained.
     fn write(&mut self) -> Result<bool, End> {
         Ok(self.output.try_write(&mut self.transport)? == Written::All)
     }
 
-    /// Reads what is there, and does not wait for more.
+    /// Reads the available bytes without waiting.
     async fn read(&mut self) -> Result<(), End> {
         self.input.prepare().await?;
         let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));

@@ -1,7 +1,7 @@
-//! Reading one topic, without any group: from where one likes to where one likes.
+//! A consumer that reads offset ranges of one topic without a consumer group.
 //!
-//! A [`Consumer`] asks each leader for all of its partitions at once, and asks again before it hands out what has
-//! come, so the next records are on their way while the caller works on these. [`group`] shares a topic with others.
+//! A [`Consumer`] sends one Fetch per leader and sends the next one before it returns records, so fetching overlaps
+//! with processing. [`group`] adds group membership.
 
 mod fetched;
 pub mod group;
@@ -23,35 +23,33 @@ use super::cluster::{Cluster, ClusterError, check};
 use super::topic::Topic;
 use crate::list_offsets::Isolation;
 
-/// The most that is asked for at once, of one leader and of one partition. Twice the first may be in memory for each
-/// leader.
+/// The Fetch size limits per leader and per partition. With prefetching, twice the first may be in memory per leader.
 const FETCH_BYTES_MAX: i32 = 16 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 
-/// How long a leader may wait for records.
+/// The `max_wait_ms` of a Fetch request.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
-/// The last version that names topics by their names.
+/// The last Fetch version that identifies topics by name.
 const VERSION_OF_NAMES: i16 = 12;
 
-/// The pause before a leader is looked for again; it doubles with each further one ...
+/// The initial backoff before a metadata refresh. It doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// ... up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A topic that nobody has known for so long is gone. A broker that has just started may take a moment to hear of it.
+/// A topic that stays unknown for this long counts as deleted. A restarted broker may briefly have stale metadata.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
-/// What is read of a partition: from the first offset up to, and without, the second.
+/// The half-open range of offsets to read from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Section {
     pub from: i64,
-    /// For ever, if there is none.
+    /// The exclusive end, or `None` to read indefinitely.
     pub until: Option<i64>,
 }
 
-/// Why nothing more can be read.
+/// A fatal consumer error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumeError {
     #[error(transparent)]
@@ -68,46 +66,46 @@ pub struct Consumer {
     cluster: Cluster,
     topic: Topic,
     isolation: Isolation,
-    /// What is still to be read of each partition.
+    /// The remaining range of each partition.
     sections: BTreeMap<i32, Section>,
-    /// Leaders that were asked and have not answered.
+    /// The leaders with a Fetch in flight.
     asked: HashSet<i32>,
-    /// How often leaders were asked: the partition that is named first gets the most, so they take turns.
+    /// Rotates the partition order between fetches, because the first partition gets the most data.
     turn: usize,
     fetches: JoinSet<(i32, Result<fetch::Response, ClusterError>)>,
     pause: Duration,
-    /// Why nothing comes.
+    /// The error that currently blocks all progress.
     trouble: Option<Trouble>,
-    /// Why some partitions are not read, while others are.
+    /// The error that blocks some partitions while others are being read.
     missing: Option<Trouble>,
-    /// When it was last asked who leads.
+    /// The time of the last metadata refresh.
     looked_at: Instant,
-    /// Since when nobody who answers has known the topic.
+    /// The time since which brokers have reported the topic as unknown.
     unknown_since: Option<Instant>,
-    /// For how long leaders are looked for. None: for as long as it takes.
+    /// How long to retry without progress. `None` retries indefinitely.
     patience: Option<Duration>,
-    /// Partitions that the topic gets are read too.
+    /// Whether partitions that are added later are read too.
     is_of_all_partitions: bool,
 }
 
-/// What keeps a consumer from reading.
+/// A period of retriable errors during which a consumer makes no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     /// The last error.
     pub error: ClusterError,
-    /// When the first one came.
+    /// The time of the first error.
     pub since: Instant,
 }
 
 impl Trouble {
-    /// The same trouble with its next error.
+    /// Records another error and keeps the start time of `previous`.
     fn go_on(before: Option<Self>, error: ClusterError) -> Self {
         Self { error, since: before.map_or_else(Instant::now, |before| before.since) }
     }
 }
 
 impl Consumer {
-    /// Reads these sections. Who cannot reach a leader for as long as `patience` gives up.
+    /// Creates a consumer for `ranges`. It fails if a leader stays unreachable for `retry_timeout`.
     pub fn new(
         cluster: &Cluster,
         topic: Topic,
@@ -133,23 +131,25 @@ impl Consumer {
         }
     }
 
-    /// The same for who follows a topic, and outlasts all restarts. Only when the topic is gone it gives up.
+    /// Removes the retry timeout, so that the consumer survives broker restarts. It still fails if the topic is
+    /// deleted.
     #[must_use]
     pub fn following(self) -> Self {
         Self { patience: None, ..self }
     }
 
-    /// The same for who reads all partitions for ever: those that the topic gets later are read from their start.
+    /// Also reads partitions that are added later, from their start. All ranges must be unbounded.
     #[must_use]
     pub fn of_all_partitions(self) -> Self {
         Self { is_of_all_partitions: true, ..self }
     }
 
-    /// The next records, of some partitions; perhaps none, after half a second. `None`: all that was to be read is
-    /// read. Who drops this before it ends may lose records, and should read no more.
+    /// Returns the next records, or `None` once all ranges have been read. The list may be empty after `FETCH_WAIT`.
+    ///
+    /// Not cancel safe: dropping the future may lose records, so the consumer must not be used afterwards.
     ///
     /// # Errors
-    /// A partition cannot be read any further.
+    /// A non-retriable error occurred, or the retry timeout expired.
     pub async fn next(&mut self) -> Result<Option<Vec<Fetched>>, ConsumeError> {
         if self.sections.is_empty() {
             return Ok(None);
@@ -166,7 +166,7 @@ impl Consumer {
         let Some(answered) = self.fetches.join_next().await else { return Ok(Some(Vec::new())) };
         let (leader, answer) = match answered {
             Ok(answered) => answered,
-            // Nobody aborts a fetch.
+            // Fetch tasks are never aborted.
             Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
         };
         self.asked.remove(&leader);
@@ -195,21 +195,21 @@ impl Consumer {
             None => (self.trouble, self.pause) = (None, PAUSE_MIN),
         }
         if !self.sections.is_empty() {
-            // An error comes again with the next call.
+            // Any error recurs in the next call.
             let _ = self.ask().await;
         }
         Ok(Some(fetched))
     }
 
-    /// What keeps it now from reading, or from reading some partitions.
+    /// Returns the error that currently blocks some or all partitions.
     pub fn trouble(&self) -> Option<&Trouble> {
         self.trouble.as_ref().or(self.missing.as_ref())
     }
 
-    /// From now on this is the end of what is still being read.
+    /// Ends all remaining ranges at `position`.
     ///
     /// # Errors
-    /// Nobody says where that is.
+    /// The offset lookup failed.
     pub async fn end_at(&mut self, place: Place) -> Result<(), ClusterError> {
         self.is_of_all_partitions = false;
         let places: Vec<_> = self.sections.keys().map(|partition| (*partition, place)).collect();
@@ -222,7 +222,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Asks all leaders that are not being asked already.
+    /// Sends a Fetch to every leader that has none in flight.
     async fn ask(&mut self) -> Result<(), ClusterError> {
         let mut wanted: HashMap<i32, Vec<FetchPartition>> = HashMap::new();
         let mut missing = None;
@@ -235,7 +235,7 @@ impl Consumer {
                     partition_max_bytes: PARTITION_BYTES_MAX,
                     ..Default::default()
                 }),
-                // The others are read meanwhile.
+                // The other partitions are still fetched.
                 Err(error) => missing = Some(error),
             }
         }
@@ -296,7 +296,7 @@ impl Consumer {
         Ok(if fetched.is_empty() { Taken::Nothing } else { Taken::Records(fetched) })
     }
 
-    /// The records that come next may have been deleted.
+    /// Handles `OffsetOutOfRange` by skipping to the log start offset if the next records were deleted.
     async fn go_on_at_start(
         &mut self,
         partition: i32,
@@ -323,7 +323,7 @@ impl Consumer {
         }
     }
 
-    /// Looks who leads now, a little later; gives up when that has gone on for too long.
+    /// Backs off and refreshes the metadata. Fails if the error is fatal or the retry timeout has expired.
     async fn take_trouble(&mut self, error: ClusterError) -> Result<(), ConsumeError> {
         let trouble = Trouble::go_on(self.trouble.take(), error);
         let is_too_long = self.patience.is_some_and(|limit| trouble.since.elapsed() > limit);
@@ -336,12 +336,12 @@ impl Consumer {
         Ok(self.look().await?)
     }
 
-    /// Looks who leads now.
+    /// Refreshes the topic's partition leaders.
     async fn look(&mut self) -> Result<(), ClusterError> {
         self.looked_at = Instant::now();
         let found = Topic::find(&self.cluster, &self.topic.name).await;
         match found {
-            // Offsets of the one say nothing of the other.
+            // Offsets in the old topic are meaningless in the new one.
             Ok(other) if self.topic.is_replaced_by(&other) => {
                 let name = &self.topic.name;
                 let message = format!(
@@ -353,7 +353,7 @@ impl Consumer {
             Ok(topic) => {
                 (self.topic, self.unknown_since) = (topic, None);
                 if self.is_of_all_partitions {
-                    // None of those that it had is read to its end.
+                    // Ranges are unbounded in this mode, so a partition without one is new.
                     for partition in self.topic.leaders.keys() {
                         let whole = Section { from: 0, until: None };
                         self.sections.entry(*partition).or_insert(whole);
@@ -366,18 +366,18 @@ impl Consumer {
                     return Err(error);
                 }
             }
-            // Who does not answer now is asked again by the next attempt.
+            // The next attempt refreshes again.
             Err(_) => {}
         }
         Ok(())
     }
 }
 
-/// What an answer means for one partition.
+/// The outcome of a Fetch for one partition.
 enum Taken {
     Records(Fetched),
     Nothing,
-    /// It has to be asked for again, perhaps elsewhere.
+    /// The partition must be fetched again, possibly from another leader.
     Trouble(ClusterError),
 }
 

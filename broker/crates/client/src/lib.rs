@@ -1,11 +1,9 @@
-//! The client side of Kafka's protocol: how this node speaks to the others of its cluster, and the commands to
-//! any cluster ([`cluster`]).
+//! A Kafka protocol client, used between the nodes of a cluster and by the admin commands ([`cluster`]).
 //!
-//! A [`Client`] is for one address and keeps one connection to it. Requests are pipelined and answered
-//! in order. When the connection ends it is made again, for ever: the name is resolved anew each time,
-//! because an address may by now belong to another machine, and a [`Handshake`] makes sure who answers.
-//! When it is refused, or takes longer than `lost_after`, the peer counts as lost: calls fail at once, and
-//! whoever watches [`Client::link`] is told.
+//! A [`Client`] keeps one connection to one address. Requests are pipelined, and responses arrive in order. It
+//! reconnects indefinitely. Each attempt resolves the host name again, because the address may have changed, and a
+//! [`Handshake`] verifies the peer's identity. If the connection is refused or takes longer than `lost_after`, the peer
+//! counts as lost: calls fail immediately, and watchers of [`Client::link`] are notified.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod admin;
@@ -38,59 +36,60 @@ use protocol_codec::messages::{Message, Request};
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// A peer whose connection has ended counts as lost when it refuses another one, or when none could be made
-/// for this long. A process that died is known by that much sooner than by any timeout.
+/// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
+/// detects a dead process much sooner than a request timeout.
 pub const LOST_AFTER: Duration = Duration::from_millis(300);
 
-/// Requests that wait to be sent to one peer; more wait in [`Client::call`].
+/// The capacity of the send queue for one peer. Further requests wait in [`Client::call`].
 const CALLS_WAITING_MAX: usize = 64;
 
-/// How a client behaves. Clones share their memory budget.
+/// The settings of a [`Client`]. Clones share their memory budget.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// The client id in the headers of the requests.
+    /// The client id in the request headers.
     pub client_id: Arc<str>,
-    /// A connection on which a request waits for its answer for this long is given up.
+    /// The connection is closed if a response takes longer than this.
     pub request_timeout: Duration,
     /// Limits the TCP connect and the [`Handshake`]. TLS and SASL have their own timeouts.
     pub connect_timeout: ConnectTimeout,
     /// The socket's receive buffer. `None` lets the kernel tune it.
     pub receive_buffer_bytes: Option<u32>,
-    /// A peer to which no connection could be made for this long counts as lost.
+    /// A peer counts as lost if no connection succeeds for this long.
     pub lost_after: Duration,
-    /// For how long a peer may refuse the first connection because it is about to start.
+    /// How long a peer may refuse the first connection because it is still starting.
     pub start_time: Duration,
-    /// After so long somebody who reads a whole topic looks whether it has more partitions by now.
+    /// How often a consumer of a whole topic checks for new partitions.
     pub metadata_age_max: Duration,
-    /// The largest answer that is read.
+    /// The maximum response size.
     pub answer_bytes_max: usize,
-    /// Memory for answers that are being read.
+    /// The memory budget for responses that are being read.
     pub budget: MemoryBudget,
     pub pool: Arc<BufferPool>,
-    /// How the peer's listener speaks.
+    /// The TLS and SASL settings for the peer's listener.
     pub security: Security,
-    /// What comes first on each new connection.
+    /// The first request on each new connection.
     pub handshake: Option<Arc<dyn Handshake>>,
 }
 
-/// What a listener wants of this node before any request. By default nothing, as PLAINTEXT ones do.
+/// The TLS and SASL settings for a listener. The default is neither, as for PLAINTEXT.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
-    /// It speaks TLS.
+    /// Set if the listener uses TLS.
     pub tls: Option<Arc<ClientTls>>,
-    /// It has SASL, and this is who this node is there. Each login reads it anew: the password may have changed.
+    /// This node's credentials, if the listener uses SASL. Each authentication reloads them, because they can change.
     pub sasl: Arc<ArcSwapOption<SaslIdentity>>,
 }
 
-/// The same of the listeners by which this node speaks to others.
+/// The security settings for connections to other nodes.
 #[derive(Clone, Debug)]
 pub struct ToPeers {
-    /// Of the listener that brokers use among themselves.
+    /// For the inter-broker listener.
     pub brokers: Security,
     pub controllers: Security,
 }
 
 impl ToPeers {
+    /// Creates the settings for the inter-broker and controller listeners.
     pub fn new(listeners: &Listeners, tls: &NodeTls, sasl: &SaslConfig) -> Self {
         let security = |listener: &str, sasl: &Option<SaslIdentity>| Security {
             tls: tls.client(listener).cloned(),
@@ -103,42 +102,48 @@ impl ToPeers {
         }
     }
 
-    /// Takes over who this node is by changed settings; others want to hear it from the next login on.
+    /// Applies changed SASL credentials. They take effect at the next authentication.
     pub fn follow(&self, sasl: &SaslConfig) {
         self.brokers.sasl.store(sasl.to_brokers.clone().map(Arc::new));
         self.controllers.sasl.store(sasl.to_controllers.clone().map(Arc::new));
     }
 }
 
-/// Asks whoever answers at an address who he is, before he is sent anything else.
+/// Verifies a peer's identity before any other request is sent.
 pub trait Handshake: fmt::Debug + Send + Sync {
-    /// The request, as [`encode`] makes it.
+    /// Returns the request, framed by [`encode`].
+    ///
+    /// # Errors
+    /// The request cannot be encoded.
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError>;
 
-    /// Judges the answer; an error says in one clause why this is not the peer that was meant.
+    /// Validates the response.
+    ///
+    /// # Errors
+    /// A short reason why this is not the expected peer.
     fn judge(&self, answer: Bytes) -> Result<(), String>;
 }
 
-/// Whether a peer can be reached.
+/// The state of the connection to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Link {
-    /// There is no connection, and it is too early to give the peer up.
+    /// Not connected, but the peer does not count as lost yet.
     Connecting,
     Connected,
-    /// Reached no more, or never yet; the reason of the last attempt.
+    /// The peer is unreachable. Holds the error of the last attempt.
     Lost(Arc<str>),
 }
 
-/// Why a request got no answer.
+/// The reason that a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// It was not sent.
+    /// The request was not sent.
     #[error("cannot reach {peer}: {why}")]
     Unreachable { peer: Address, why: Arc<str> },
-    /// It was not sent: too many others wait.
+    /// The request was not sent, because the queue is full.
     #[error("too many requests are queued for {0}")]
     Busy(Address),
-    /// It was sent and may have been acted on.
+    /// The request was sent and may have been processed.
     #[error("the connection to {peer} closed before the response: {why}")]
     Disconnected { peer: Address, why: Arc<str> },
     #[error("the request cannot be encoded: {0}")]
@@ -147,7 +152,7 @@ pub enum ClientError {
     Decode(#[from] DecodeError),
 }
 
-/// One peer. Clones share its connection, which ends with the last of them.
+/// A client for one peer. Clones share the connection, which closes when the last one is dropped.
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -162,17 +167,17 @@ struct Shared {
     correlation_id: AtomicI32,
 }
 
-/// An encoded request on its way.
+/// An encoded request that is queued or in flight.
 #[derive(Debug)]
 struct Call {
     frame: Bytes,
     correlation_id: i32,
-    /// Or that it is on its way, where no answer comes.
+    /// Receives the response or, if none is expected, a notification that the request was sent.
     answer: oneshot::Sender<Result<Bytes, ClientError>>,
     is_answered: bool,
 }
 
-/// An answer to come. Who does not want it drops this.
+/// A response that has not arrived yet. Drop it to ignore the response.
 #[derive(Debug)]
 #[must_use]
 pub struct Pending<R> {
@@ -183,27 +188,31 @@ pub struct Pending<R> {
 }
 
 impl Client {
-    /// Connects, and keeps connected, from now on. Must run within the runtime.
+    /// Starts a task that connects and reconnects. Must be called within the Tokio runtime.
     pub fn connect(address: Address, config: ClientConfig) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
         let (state, link) = watch::channel(Link::Connecting);
         let client_id = config.client_id.clone();
         tokio::spawn(link::keep(address.clone(), config, waiting, state));
-        // 0 is the handshake's.
+        // The handshake uses correlation id 0.
         let correlation_id = AtomicI32::new(1);
         Self { shared: Arc::new(Shared { address, client_id, calls, link, correlation_id }) }
     }
 
+    /// Returns the peer's address.
     pub fn address(&self) -> &Address {
         &self.shared.address
     }
 
-    /// Whether the peer can be reached, now and from now on.
+    /// Returns a receiver for the current and future connection state.
     pub fn link(&self) -> watch::Receiver<Link> {
         self.shared.link.clone()
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
+    ///
+    /// # Errors
+    /// The peer is unreachable, the connection closed, or encoding or decoding failed.
     pub async fn call<R: Request>(
         &self,
         version: i16,
@@ -212,8 +221,11 @@ impl Client {
         self.send(version, request).await?.answer().await
     }
 
-    /// Sends a request, as soon as there is room for it, and leaves it to the caller when to wait for the answer.
-    /// Requests are sent in the order in which this has returned.
+    /// Queues a request, waiting for capacity but not for the response. Requests are sent in the order in which these
+    /// calls return.
+    ///
+    /// # Errors
+    /// The request cannot be encoded, or the runtime is shutting down.
     pub async fn send<R: Request>(
         &self,
         version: i16,
@@ -226,8 +238,11 @@ impl Client {
         }
     }
 
-    /// Sends a request that is never answered, as a produce with acks=0 is, and returns when it is on its way. It may
-    /// be lost with the connection.
+    /// Sends a request that has no response, such as Produce with acks=0, and returns once it is sent. It is lost if
+    /// the connection fails.
+    ///
+    /// # Errors
+    /// The request cannot be encoded, or the peer is unreachable.
     pub async fn tell<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
         let (mut call, pending) = self.prepare(version, request)?;
         call.is_answered = false;
@@ -235,7 +250,10 @@ impl Client {
         pending.bytes().await.map(|_| ())
     }
 
-    /// Sends a request without waiting for anything, not even for room in the queue.
+    /// Queues a request without waiting, not even for capacity.
+    ///
+    /// # Errors
+    /// The queue is full, the request cannot be encoded, or the runtime is shutting down.
     pub fn start<R: Request>(&self, version: i16, request: &R) -> Result<Pending<R>, ClientError> {
         let (call, pending) = self.prepare(version, request)?;
         match self.shared.calls.try_send(call) {
@@ -260,7 +278,7 @@ impl Client {
         Ok((call, Pending { answer, address, version, request: std::marker::PhantomData }))
     }
 
-    /// The task that keeps the connection ends only with the runtime.
+    /// Returns the error for a connection task that has ended, which only happens at runtime shutdown.
     fn gone(&self) -> ClientError {
         let peer = self.shared.address.clone();
         ClientError::Unreachable { peer, why: "this node is shutting down".into() }
@@ -268,7 +286,10 @@ impl Client {
 }
 
 impl<R: Request> Pending<R> {
-    /// Waits for the answer.
+    /// Waits for the response.
+    ///
+    /// # Errors
+    /// The peer is unreachable, the connection closed, or the response cannot be decoded.
     pub async fn answer(self) -> Result<R::Response, ClientError> {
         let version = self.version;
         Ok(decode::<R>(version, self.bytes().await?)?)
@@ -283,12 +304,15 @@ impl<R: Request> Pending<R> {
 
 impl Call {
     fn fail(self, error: ClientError) {
-        // Who asked may have gone away meanwhile.
+        // The caller may have dropped the receiver.
         let _gone = self.answer.send(Err(error));
     }
 }
 
-/// A whole frame with one request.
+/// Encodes a request as a complete frame.
+///
+/// # Errors
+/// The request is invalid for this version.
 pub fn encode<R: Request>(
     version: i16,
     correlation_id: i32,
@@ -300,7 +324,10 @@ pub fn encode<R: Request>(
     Ok(encoded.buf.freeze())
 }
 
-/// Reads the answer in a frame, without the frame's length.
+/// Decodes a response from a frame without its length prefix.
+///
+/// # Errors
+/// The response is malformed.
 pub fn decode<R: Request>(version: i16, frame: Bytes) -> Result<R::Response, DecodeError> {
     let mut reader = Reader::new(frame);
     ResponseHeader::decode(&mut reader, R::KEY, version)?;

@@ -1,4 +1,4 @@
-//! Keeping the connection to one peer: making it, and making it again.
+//! The background task that connects and reconnects to one peer.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,24 +16,22 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::connection::{Connection, End};
 use super::{Call, ClientConfig, ClientError, Link};
 
-/// The pause after the first failed attempt; it doubles with each further one ...
+/// The initial reconnect backoff. It doubles after each failed attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// ... up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 
-/// The same after a peer has not let this node in: it counts such attempts, and a password is seldom right again by
-/// itself.
+/// The maximum backoff after an authentication failure. The peer counts such failures, and they rarely fix themselves.
 const NOT_LET_IN_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Nodes that start together are let in soon, when each has learnt who the others are. So that pause is no more than
-/// this part of the time for which there has been no connection.
+/// That backoff is also limited to the time without a connection divided by this number, because nodes that start
+/// together fail to authenticate only until they have loaded each other's credentials.
 const NOT_LET_IN_PAUSE_PART: u32 = 10;
 
-/// The next address of a name is tried when one is silent for so long (RFC 8305).
+/// The delay before the next resolved address is tried in parallel (Happy Eyeballs, RFC 8305).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// Keeps a connection until the last client is dropped.
+/// Maintains a connection until the last client is dropped.
 pub(super) async fn keep(
     address: Address,
     config: ClientConfig,
@@ -54,36 +52,36 @@ pub(super) async fn keep(
         connection.abandon();
         link.send_replace(Link::Connecting);
         before = Before::Connection;
-        // A peer that takes connections and ends them at once is not asked in a circle.
+        // Backing off avoids a busy loop with a peer that accepts connections and closes them immediately.
         pause = if connection.was_of_use() { Duration::ZERO } else { next_pause(pause, PAUSE_MAX) };
     }
 }
 
-/// What there was before an attempt to connect.
+/// Whether the peer has been connected before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Before {
-    /// The peer may be about to start.
+    /// The first connection. The peer may still be starting.
     Nothing,
     Connection,
 }
 
-/// Why there is no connection.
+/// The reason why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
-    /// The machine is there and nobody listens. Where there was a connection, its process has ended.
+    /// The host is up but the port is closed. On a reconnect, this means that the peer's process has exited.
     #[error("{0}")]
     Refused(io::Error),
-    /// Its name has no address here. Where there was a connection, this may be a weakness of the name service.
+    /// The host name does not resolve. On a reconnect, this may be a temporary DNS failure.
     #[error("the name does not resolve ({0})")]
     Unresolved(io::Error),
-    /// One of the two does not believe who the other is.
+    /// The TLS handshake or SASL authentication failed.
     #[error("{0}")]
     NotLetIn(String),
     #[error("{0}")]
     Other(String),
 }
 
-/// Tries until there is a connection. `None`: nobody wants it any more.
+/// Retries until it is connected. Returns `None` if all clients have been dropped.
 async fn connect(
     address: &Address,
     config: &ClientConfig,
@@ -134,7 +132,7 @@ async fn connect(
                 tracing::warn!("{address} cannot be reached: {why}");
                 link.send_replace(Link::Lost(why.clone()));
             }
-            // Until then they wait for the connection.
+            // Calls stay queued until the peer is considered lost.
             call = calls.recv(), if is_lost => {
                 let peer = address.clone();
                 call?.fail(ClientError::Unreachable { peer, why: why.clone() });
@@ -148,7 +146,7 @@ fn next_pause(pause: Duration, pause_max: Duration) -> Duration {
 }
 
 impl Failure {
-    /// The longest pause after it, when there has been no connection for so long.
+    /// Returns the maximum backoff after this error, given the `time` without a connection.
     fn pause_max(&self, time: Duration) -> Duration {
         match self {
             Self::NotLetIn(_) => {
@@ -207,7 +205,7 @@ async fn open_socket(
     socket.connect(address).await
 }
 
-/// Connects to the first that answers. Each is asked when the one before has failed, or is silent.
+/// Connects to the first address that accepts. The next address is tried when the previous one fails or is slow.
 async fn reach_one_of(
     addresses: impl Iterator<Item = SocketAddr>,
     receive_buffer_bytes: Option<u32>,
@@ -229,14 +227,14 @@ async fn reach_one_of(
                 failure = Failure::Refused(error);
             }
             Some(Ok(Err(error))) => failure = Failure::Other(error.to_string()),
-            // The runtime ends.
+            // The runtime is shutting down.
             Some(Err(ended)) => failure = Failure::Other(ended.to_string()),
             None => return Err(failure),
         }
     }
 }
 
-/// Encrypts the connection, where the peer's listener does.
+/// Performs the TLS handshake if TLS is configured.
 async fn secure(
     socket: TcpStream,
     address: &Address,
@@ -248,7 +246,7 @@ async fn secure(
     Ok(Transport::Tls(Box::new(connected.map_err(|error| error.to_string())?)))
 }
 
-/// Makes sure who answers.
+/// Verifies the peer's identity with the configured handshake, if any.
 async fn shake_hands(connection: &mut Connection, config: &ClientConfig) -> Result<(), Failure> {
     let Some(handshake) = &config.handshake else { return Ok(()) };
     let judged = async {
@@ -272,7 +270,7 @@ mod tests {
         silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         silent.listen(0).unwrap();
         let first = silent.local_addr().unwrap().as_socket().unwrap();
-        // There is room for one that nobody accepts; who comes then is not answered.
+        // This connection fills the accept backlog, so further attempts get no response.
         let only = TcpStream::connect(first).await.unwrap();
         (first, (silent, only))
     }

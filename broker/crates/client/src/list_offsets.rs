@@ -1,4 +1,4 @@
-//! Which offset a time or a place of a partition stands for, as ListOffsets answers it.
+//! Resolves timestamps to offsets with ListOffsets.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use storage::TopicPartition;
 
 use super::cluster::{Cluster, ClusterError, check};
 
-/// Partitions by the broker that leads them, each with a time.
+/// The partitions and timestamps to look up, grouped by leader ID.
 pub type Asked = BTreeMap<i32, Vec<(TopicPartition, i64)>>;
 
-/// The offsets of these times; -1 where no record is as young.
+/// Returns the offset for each timestamp, or -1 if all records are older.
 ///
 /// # Errors
-/// The first partition, or broker, that does not answer.
+/// The first broker or partition error.
 pub async fn list(
     cluster: &Cluster,
     asked: &Asked,
@@ -34,7 +34,7 @@ pub async fn list(
     Ok(found)
 }
 
-/// What one broker is asked for.
+/// Builds the request for one leader.
 pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offsets::Request {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (partition, timestamp) in led {
@@ -51,10 +51,10 @@ pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offs
     }
 }
 
-/// What of transactions is seen.
+/// The consumer's `isolation.level`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// Only what was committed; what lies behind an open transaction waits for its end.
+    /// Returns only committed records, up to the last stable offset.
     #[default]
     ReadCommitted,
     ReadUncommitted,

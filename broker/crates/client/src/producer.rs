@@ -1,9 +1,9 @@
-//! Writing records to a topic, idempotently: each is there once, in order within its partition, or [`Producer`] says
-//! that it is not.
+//! An idempotent producer for one topic. Each record is written exactly once and in partition order, or [`Producer`]
+//! returns an error.
 //!
-//! There is no time that records wait for others. Each partition has a task that takes what is there when nothing is
-//! under way, and full batches always; so a single record leaves at once, and batches grow by themselves as soon as
-//! records come faster than they are acknowledged. `consumer/tests.rs` reads again what it writes.
+//! There is no linger time. Each partition's task sends a partial batch when nothing is in flight, and full batches at
+//! any time. A single record is therefore sent immediately, and batches grow under load. The tests are in
+//! `consumer/tests.rs`.
 
 mod latencies;
 mod partitioner;
@@ -30,39 +30,37 @@ use self::sender::{Identity, Sender};
 use super::cluster::{Cluster, ClusterError, To, check};
 use super::topic::Topic;
 
-/// Bytes of records that were taken and are not acknowledged. Who sends more waits.
+/// The limit for unacknowledged bytes, like `buffer.memory`. `send` waits when it is reached.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 32 << 20;
 
-/// A batch of this size goes through wherever nobody has lowered `max.message.bytes`; where somebody has, it is
-/// cut.
+/// Fits the default `max.message.bytes`. If a topic has a lower limit, batches are split.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
-/// How a producer writes.
+/// The settings of a [`Producer`].
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerConfig {
     pub acks: Acks,
     pub compression: Compression,
-    /// The codec's own if there is none.
+    /// `None` uses the codec's default level.
     pub compression_level: Option<i32>,
-    /// How long a partition may take no records before it is given up.
+    /// How long to retry a partition that makes no progress.
     pub patience: Duration,
 }
 
-/// Who has a record when it counts as written.
+/// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
     #[default]
     All,
     Leader,
-    /// Nobody is waited for. What is lost with a connection is lost, and that there was such an end is all that is
-    /// known of it.
+    /// `acks=0`. If the connection closes, the producer cannot know which records were lost.
     Nobody,
 }
 
 /// A record to be written.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerRecord<'a> {
-    /// Where to; by default its key decides, as with Kafka's own clients.
+    /// `None` chooses the partition by key, like Kafka's default partitioner.
     pub partition: Option<i32>,
     pub timestamp_ms: i64,
     pub key: Option<&'a [u8]>,
@@ -70,15 +68,16 @@ pub struct ProducerRecord<'a> {
     pub headers: &'a [Header<'a>],
 }
 
-/// What was written to a partition.
+/// A summary of the records written to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     pub partition: i32,
     pub records: u64,
-    /// Where the last batch begins; unknown if the cluster has only said that it has it already.
+    /// The base offset of the last batch. `None` with `acks=0` or if the batch was reported as a duplicate.
     pub last_batch: Option<i64>,
 }
 
+/// A fatal producer error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProduceError {
     #[error(transparent)]
@@ -95,26 +94,26 @@ pub struct Producer {
     cluster: Cluster,
     topic: Topic,
     config: ProducerConfig,
-    /// None: leaders do not know it again.
+    /// `None` disables idempotence.
     identity: Option<Identity>,
     partitioner: Partitioner,
-    /// Of the partitions to which something was written.
+    /// The queues of the partitions that have been written to.
     queues: HashMap<i32, Arc<Queue>>,
     senders: JoinSet<Result<Written, ProduceError>>,
-    /// Room for bytes that are not acknowledged.
+    /// One permit per byte that may still be buffered.
     room: Arc<Semaphore>,
     acknowledged: Arc<AtomicU64>,
-    /// How long records wait for that, if somebody wants to know.
+    /// The acknowledgement latencies, if they are measured.
     latencies: Option<Arc<Latencies>>,
-    /// Why the first partition was given up.
+    /// The error of the first partition that failed.
     failure: Option<ProduceError>,
 }
 
 impl Producer {
-    /// A producer for a topic, which is made if the cluster makes topics for those who ask.
+    /// Creates a producer for a topic, which is auto-created if the cluster allows it.
     ///
     /// # Errors
-    /// There is no such topic, or nobody may write here.
+    /// The topic does not exist, or the user is not authorized to write.
     pub async fn open(
         cluster: &Cluster,
         topic: &str,
@@ -123,10 +122,10 @@ impl Producer {
         Self::to(cluster, Topic::find_or_create(cluster, topic).await?, config).await
     }
 
-    /// The same for a topic that was found.
+    /// Creates a producer for a topic whose metadata is known.
     ///
     /// # Errors
-    /// Nobody may write here.
+    /// InitProducerId failed, for example because the user is not authorized to write.
     pub async fn to(
         cluster: &Cluster,
         topic: Topic,
@@ -134,7 +133,7 @@ impl Producer {
     ) -> Result<Self, ClusterError> {
         let identity = match config.acks {
             Acks::All | Acks::Leader => Some(Self::identify(cluster).await?),
-            // A leader that knows a producer takes nothing of him after a batch that was lost.
+            // With idempotence, one lost batch would make the leader reject all later sequence numbers.
             Acks::Nobody => None,
         };
         Ok(Self {
@@ -154,7 +153,7 @@ impl Producer {
 
     async fn identify(cluster: &Cluster) -> Result<Identity, ClusterError> {
         let identify = || async {
-            // Without a transactional id the time means nothing; this is what Kafka's clients say.
+            // The timeout is ignored without a transactional ID. Kafka's clients send this value.
             let transaction_timeout_ms = i32::MAX;
             let request = init_producer_id::Request {
                 transactional_id: None,
@@ -162,7 +161,7 @@ impl Producer {
                 ..Default::default()
             };
             let answer = cluster.ask(To::Any, &request).await?;
-            // One topic that a user may write to gives him this right too.
+            // Write permission on any one topic is enough for InitProducerId.
             let is_reader = answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
             let why = is_reader.then_some("not authorized to write to any topic");
             check(answer.error_code, why)?;
@@ -171,15 +170,15 @@ impl Producer {
         cluster.persist(identify).await
     }
 
-    /// From now on measures how long records wait until they are acknowledged. To be called before the first one.
+    /// Enables measuring acknowledgement latencies. Call it before the first record is sent.
     pub fn measure(&mut self) -> Arc<Latencies> {
         self.latencies.get_or_insert_default().clone()
     }
 
-    /// Takes a record, as soon as there is room for it. It is written when [`Self::finish`] says so.
+    /// Queues a record, waiting for buffer space if necessary. Only [`Self::finish`] confirms that it was written.
     ///
     /// # Errors
-    /// It cannot be written, or an earlier one could not.
+    /// The record or its partition is invalid, or an earlier record failed.
     pub async fn send(&mut self, record: &ProducerRecord<'_>) -> Result<(), ProduceError> {
         let size = queue::size(record);
         let partition = match record.partition {
@@ -187,13 +186,13 @@ impl Producer {
             None => self.partitioner.choose(record.key, size),
         };
         let queue = self.queue(partition)?;
-        // One that is larger than all room is sent when there is nothing else.
+        // A record larger than the whole buffer waits until the buffer is empty.
         let charged = u32::try_from(size.min(UNACKNOWLEDGED_BYTES_MAX)).unwrap_or(u32::MAX);
         let is_there = self.room.try_acquire_many(charged).map(SemaphorePermit::forget).is_ok();
         if !is_there {
             match self.room.clone().acquire_many_owned(charged).await {
                 Ok(room) => room.forget(),
-                // Nothing is acknowledged any more.
+                // A failed sender has closed the semaphore.
                 Err(_) => return Err(self.failure().await),
             }
         }
@@ -201,7 +200,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Waits until a partition is given up, and says why. For who has nothing to send at the moment.
+    /// Waits until a partition fails and returns the error. It lets an idle caller notice failures.
     pub async fn failure(&mut self) -> ProduceError {
         loop {
             if let Some(failure) = &self.failure {
@@ -215,10 +214,10 @@ impl Producer {
         }
     }
 
-    /// Waits until all that was sent is acknowledged.
+    /// Waits until all records are acknowledged.
     ///
     /// # Errors
-    /// Something is not; [`Self::acknowledged`] says how much is.
+    /// A partition failed. [`Self::acknowledged`] returns how many records were written.
     pub async fn finish(&mut self) -> Result<Vec<Written>, ProduceError> {
         for (_, queue) in self.queues.drain() {
             queue.close();
@@ -227,7 +226,7 @@ impl Producer {
         while let Some(ended) = self.senders.join_next().await {
             match joined(ended) {
                 Ok(one) => written.push(one),
-                // The others go on: what can be written is.
+                // The other partitions still finish.
                 Err(error) => {
                     self.failure.get_or_insert(error);
                 }
@@ -237,7 +236,7 @@ impl Producer {
         self.failure.clone().map_or(Ok(written), Err)
     }
 
-    /// How many records are acknowledged.
+    /// Returns the number of acknowledged records.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.load(Ordering::Relaxed)
     }
@@ -247,7 +246,7 @@ impl Producer {
             return Ok(queue.clone());
         }
         if !self.topic.leaders.contains_key(&partition) {
-            // Says so.
+            // Returns the error for an unknown partition.
             self.topic.leader(partition)?;
         }
         let queue = Arc::new(Queue::new(BATCH_BYTES_MAX));
@@ -262,7 +261,7 @@ fn joined(
 ) -> Result<Written, ProduceError> {
     match ended {
         Ok(ended) => ended,
-        // Nobody aborts a sender.
+        // Sender tasks are never aborted.
         Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
     }
 }

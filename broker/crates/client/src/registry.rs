@@ -1,5 +1,4 @@
-//! Records whose schema lies in a registry, as Confluent's serializers write them: a zero, the schema's id in four
-//! bytes, and what that schema makes of the value.
+//! A schema registry client for Confluent's wire format: a zero byte, a four-byte schema ID and the encoded value.
 //!
 //! Neither the records nor the registry are trusted. Responses, parsed schemas, the cache and decoded values are limited in
 //! bytes, and every recursion is limited in depth.
@@ -25,10 +24,10 @@ use serde_json::Value;
 use self::avro::AvroSchema;
 use self::protobuf::ProtobufSchema;
 
-/// With this begins what was written with a schema.
+/// The first byte of data that was serialized with a schema.
 pub const MAGIC: u8 = 0;
 
-/// A registry that needs longer does not answer.
+/// The timeout of one registry request.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// The limit for one response, and for the text of a schema with all its references. Confluent's registry stores each
@@ -56,10 +55,10 @@ const DEPTH_MAX: usize = 64;
 /// The longest name in a schema, in bytes. Parsers repeat a namespace in each name that it contains.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Asks for a descriptor instead of the text of a `.proto` file.
+/// Requests a descriptor instead of the text of a `.proto` file.
 const SERIALIZED: &str = "?format=serialized";
 
-/// A registry, with what it has said so far.
+/// A schema registry client with a schema cache.
 #[derive(Debug)]
 pub struct Registry {
     server: Server,
@@ -90,21 +89,20 @@ struct Server {
     url: String,
     /// `Basic ...`, if the address has a user.
     authorization: Option<String>,
-    /// Or why nobody can be asked.
+    /// The HTTP client, or the error from creating it.
     agent: Result<ureq::Agent, String>,
 }
 
-/// How a value is to be read.
+/// A parsed schema.
 #[derive(Clone, Debug)]
 enum Schema {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
-    /// It is JSON already.
+    /// A JSON Schema. The value needs no conversion.
     Json,
 }
 
-/// By which schema something is written: its id and, of Protobuf, which message of it, unless that is the first one. In
-/// JSON `7` or `"7:castle.Letter"`.
+/// A schema ID and, for Protobuf, the message name unless it is the first message. In JSON: `7` or `"7:shop.Order"`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub struct SchemaRef {
@@ -112,7 +110,7 @@ pub struct SchemaRef {
     message: Option<String>,
 }
 
-/// What has become of a key or a value.
+/// The result of decoding a key or value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// The JSON text, and the schema with which it can be encoded again.
@@ -123,11 +121,11 @@ pub enum Decoded {
     Unreadable { reason: String, is_first: bool },
 }
 
-/// What a registry answers.
+/// The registry's response for a schema.
 #[derive(Deserialize)]
 struct Answer {
     schema: String,
-    /// Avro, if it does not say.
+    /// Absent for Avro.
     #[serde(rename = "schemaType")]
     schema_type: Option<String>,
     #[serde(default)]
@@ -143,7 +141,7 @@ struct Reference {
 }
 
 impl Registry {
-    /// A registry at an address such as `http://localhost:8081`, perhaps with `user:password@` before the host.
+    /// Creates a client for a URL such as `http://localhost:8081`, optionally with `user:password@` before the host.
     ///
     /// `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
     pub fn new(url: &str, value_bytes_max: usize) -> Self {
@@ -161,7 +159,7 @@ impl Registry {
         Self { server, cache: HashMap::new(), cache_bytes: 0, value_bytes_max }
     }
 
-    /// Reads a key or a value. Blocks while it asks for a schema that is new.
+    /// Decodes a key or value. Blocks while it fetches an uncached schema.
     pub fn decode(&mut self, bytes: &[u8]) -> Decoded {
         let Some((id, body)) = split(bytes) else { return Decoded::Plain };
         let bytes_max = self.value_bytes_max;
@@ -187,10 +185,10 @@ impl Registry {
         self.cache_bytes = self.cache.values().map(|entry| entry.bytes).sum();
     }
 
-    /// Writes JSON by a schema. Blocks as [`Self::decode`] does.
+    /// Encodes JSON with a schema. Blocks while it fetches an uncached schema.
     ///
     /// # Errors
-    /// It does not fit, or nobody knows the schema.
+    /// The JSON does not match the schema, or the schema cannot be fetched.
     pub fn encode(&mut self, by: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
         let SchemaRef { id, message } = by;
         let parse = || serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"));
@@ -198,7 +196,7 @@ impl Registry {
         let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
             Schema::Protobuf(schema) => schema.to_bytes(json, message.as_deref())?,
-            // As Confluent's serializers write it unless they are told to judge it too.
+            // Like Confluent's serializers by default, this does not validate against the schema.
             Schema::Json => {
                 let _is_json: Value = parse()?;
                 json.trim().as_bytes().to_vec()
@@ -207,10 +205,10 @@ impl Registry {
         Ok([&[MAGIC][..], &id.to_be_bytes(), &body].concat())
     }
 
-    /// The newest schema of a subject, such as `letters-value`.
+    /// Returns the latest schema of a subject such as `orders-value`, or `None` if the subject does not exist.
     ///
     /// # Errors
-    /// The registry does not answer.
+    /// The registry request failed.
     pub fn newest(&self, subject: &str) -> Result<Option<SchemaRef>, String> {
         #[derive(Deserialize)]
         struct Newest {
@@ -321,7 +319,7 @@ impl Server {
         self.find(path)?.ok_or_else(|| format!("{} returned 404 for {path}", self.url))
     }
 
-    /// None: there is nothing of that name.
+    /// Sends a GET request. Returns `None` for status 404.
     fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
         let url = format!("{}/{path}", self.url);
         let why = |error: &dyn fmt::Display| format!("the request to {url} failed: {error}");
@@ -343,7 +341,7 @@ impl Server {
     }
 }
 
-/// The id of the schema, and what was written by it.
+/// Splits serialized data into the schema ID and the payload.
 fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
     match bytes.split_first_chunk::<5>()? {
         ([MAGIC, id @ ..], body) => Some((u32::from_be_bytes(*id), body)),
@@ -385,11 +383,11 @@ fn shorten(error: &str) -> String {
     error.chars().filter(|character| !character.is_control()).take(300).collect()
 }
 
-/// The text as it stands, if it is JSON, on one line.
+/// Checks that `body` is JSON and returns it on one line.
 fn json(body: &[u8]) -> Result<String, &'static str> {
     let text = std::str::from_utf8(body).map_err(|_| "the value is not valid UTF-8")?;
     let parsed: Result<serde::de::IgnoredAny, _> = serde_json::from_str(text);
     parsed.map_err(|_| "the value is not valid JSON")?;
-    // Within strings there are none.
+    // JSON strings cannot contain raw line breaks.
     Ok(text.trim().replace(['\n', '\r'], " "))
 }

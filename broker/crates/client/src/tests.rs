@@ -1,4 +1,4 @@
-//! The client against a node in this process, and against peers that misbehave.
+//! Tests of the client against an in-process node and against misbehaving peers.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ fn address(of: SocketAddr) -> Address {
     Address::new(of.ip().to_string(), of.port())
 }
 
-/// Takes the next connection and its first request, without its length.
+/// Accepts a connection and reads its first request, without the length prefix.
 async fn accept(listener: &TcpListener) -> (TcpStream, Vec<u8>) {
     let (mut stream, _) = listener.accept().await.unwrap();
     let request = next_request(&mut stream).await;
@@ -27,7 +27,7 @@ async fn next_request(stream: &mut TcpStream) -> Vec<u8> {
     request
 }
 
-/// An answer to ApiVersions 0 that says nothing.
+/// Sends an empty ApiVersions v0 response.
 async fn answer_to(stream: &mut TcpStream, request: &[u8]) {
     let correlation_id = i32::from_be_bytes(*request[4..].first_chunk().unwrap());
     let response = api_versions::Response::default();
@@ -108,8 +108,7 @@ async fn a_peer_that_does_not_answer_loses_its_connection() {
     );
 }
 
-/// What it still holds would otherwise reach the peer when the network is whole again, after what was sent
-/// over the next connection.
+/// Without a reset, buffered requests could arrive after the network recovers, later than those on the next connection.
 #[tokio::test]
 async fn nothing_more_arrives_over_a_connection_that_was_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

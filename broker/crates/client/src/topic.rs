@@ -1,4 +1,4 @@
-//! One topic as its producers and consumers need it: its id, and who leads which partition.
+//! The metadata of one topic, for producers and consumers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,34 +9,36 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, ClusterError, To, check};
 
-/// How long a cluster may take to make a topic because somebody has asked for it. Kafka says meanwhile that there
-/// is none, as it does for ever where `auto.create.topics.enable=false`.
+/// How long to wait for auto-creation. Kafka returns the same error meanwhile as with
+/// `auto.create.topics.enable=false`.
 const CREATION_TIME: Duration = Duration::from_secs(5);
 
-/// Between two questions whether it is there.
 const CREATION_PAUSE: Duration = Duration::from_millis(20);
 
+/// A topic's name, ID and partition leaders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     pub name: StrBytes,
-    /// Zero where the cluster does not tell it, as before Kafka 2.8.
+    /// Zero if the cluster does not report topic IDs (before Kafka 2.8).
     pub id: Uuid,
-    /// The broker that leads each partition, if one does.
+    /// The leader of each partition, or `None` if the partition is offline.
     pub leaders: BTreeMap<i32, Option<i32>>,
 }
 
 impl Topic {
+    /// Fetches the metadata of a topic.
+    ///
     /// # Errors
-    /// There is none, or it may not be seen.
+    /// The topic does not exist, the user is not authorized, or the request failed.
     pub async fn find(cluster: &Cluster, name: &str) -> Result<Self, ClusterError> {
         let answer = cluster.metadata(Some(&[name])).await?;
         Self::read(name, answer.topics.first())
     }
 
-    /// The same, but a topic that is missing is made, if the cluster does that for those who ask.
+    /// Like [`Self::find`], but auto-creates a missing topic if the cluster allows it.
     ///
     /// # Errors
-    /// There is still none, or it may not be seen.
+    /// See [`Self::find`].
     pub async fn find_or_create(cluster: &Cluster, name: &str) -> Result<Self, ClusterError> {
         let missing = |found: &Result<Self, ClusterError>| matches!(found, Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition));
         let found = cluster.persist(|| Self::find(cluster, name)).await;
@@ -81,15 +83,15 @@ impl Topic {
         Ok(Self { name: name.into(), id, leaders })
     }
 
-    /// Whether the other one has the name of this one, which is gone.
+    /// Returns whether `other` is a recreated topic with the same name but a different ID.
     pub fn is_replaced_by(&self, other: &Self) -> bool {
         self.id != other.id && ![self.id, other.id].contains(&Uuid::ZERO)
     }
 
-    /// The leader of a partition.
+    /// Returns the leader of a partition.
     ///
     /// # Errors
-    /// It has none now, or there is no such partition.
+    /// `LeaderNotAvailable` if it has no leader, or `InvalidPartitions` if it does not exist.
     pub fn leader(&self, partition: i32) -> Result<i32, ClusterError> {
         let refused = |code: ErrorCode, message: String| {
             Err(ClusterError::Refused { code, message: Some(message) })
@@ -106,7 +108,7 @@ impl Topic {
                     _ => "partition 0 only".to_owned(),
                 };
                 let message = format!("{} has no partition {partition}; it has {there}", self.name);
-                // A topic that is unknown may be known a moment later.
+                // Not `UnknownTopicOrPartition`, because callers may retry that.
                 refused(ErrorCode::InvalidPartitions, message)
             }
         }

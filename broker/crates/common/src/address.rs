@@ -4,10 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The port of brokers, as people leave it out.
+/// The default broker port.
 const DEFAULT_PORT: u16 = 9092;
 
-/// Where a peer listens.
+/// A peer's host and port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Address {
     pub host: Arc<str>,
@@ -15,6 +15,7 @@ pub struct Address {
 }
 
 impl Address {
+    /// Creates an address.
     pub fn new(host: impl Into<Arc<str>>, port: u16) -> Self {
         Self { host: host.into(), port }
     }
@@ -23,7 +24,7 @@ impl Address {
 impl FromStr for Address {
     type Err = String;
 
-    /// `host:port`; an IPv6 address in brackets. Without a port Kafka's.
+    /// Parses `host:port`, with an IPv6 address in brackets. The port defaults to 9092.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Some((scheme, rest)) = text.split_once("://") {
             return Err(format!("{text} is a URL; write {rest}, without {scheme}://"));

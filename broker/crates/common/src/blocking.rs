@@ -1,9 +1,8 @@
-//! Where blocking is allowed: long work that does not hold up others.
+//! Runs long or blocking work without stalling other Tokio tasks.
 //!
-//! Requests run on the task of their connection, and a worker thread has many connections. Work that
-//! is long, or that waits for a disk, first hands the worker's other tasks to another thread. That
-//! costs some microseconds, so what is short stays as it is: the dispatch table says which is which,
-//! and Produce finds out as it goes.
+//! Requests run on their connection's task, and each worker thread serves many connections. Work that is long or waits
+//! for a disk first hands the worker's other tasks to another thread. That costs a few microseconds, so short work runs
+//! directly. The dispatch table classifies each API, and Produce decides per request.
 //!
 //! A short disk call can still block indefinitely if the disk hangs. The runtime therefore has one more worker than
 //! may be inside such calls at a time, so that one worker always remains for heartbeats and redirects.
@@ -96,7 +95,7 @@ impl Drop for SuspendedHook {
     }
 }
 
-/// Does `work` while the other tasks of this worker go on elsewhere.
+/// Runs `work` after moving this worker's other tasks to another thread.
 pub fn allow<T>(work: impl FnOnce() -> T) -> T {
     // This thread stops being a worker, so its disk calls need no permit.
     let _hook = SuspendedHook(set_blocking_hook(None));
@@ -110,13 +109,12 @@ pub fn threaded_runtime() -> Option<Handle> {
         .filter(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
-/// [`allow`], if the work is long.
+/// Runs `work` through [`allow`] if `is_long` is true, and directly otherwise.
 pub fn allow_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     if is_long { allow(work) } else { work() }
 }
 
-/// [`allow`] for work that takes much memory while it lasts: no more of it at a time than there are
-/// cores, for more would not be quicker.
+/// Like [`allow`], for memory-intensive work. At most one such job runs per core, because more would not be faster.
 pub fn allow_heavy<T>(work: impl FnOnce() -> T) -> T {
     allow(|| {
         let _turn = Turn::take();
@@ -124,20 +122,21 @@ pub fn allow_heavy<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// A turn for a piece of work that a client can ask for without end: half of the processors do such work at most.
+/// Acquires a permit for CPU-heavy work that clients can request without limit. At most half of the cores run such
+/// work.
 pub async fn turn() -> Option<SemaphorePermit<'static>> {
     static PIECES: LazyLock<Semaphore> = LazyLock::new(|| {
         let processors = available_parallelism().map_or(1, usize::from);
         Semaphore::new((processors / 2).max(1))
     });
-    // It is never closed.
+    // The semaphore is never closed.
     PIECES.acquire().await.ok()
 }
 
-/// How many turns are taken, and who waits for one.
+/// The number of [`HeavyPermit`]s in use, and the condition variable to wait for one.
 static TURNS: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
 
-/// Given back on drop.
+/// A permit for [`allow_heavy`], released on drop.
 struct Turn;
 
 impl Turn {

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// The epoch of this broker's registration: -1 before the first one. All clones are the same.
+/// The epoch of this broker's registration, or -1 before the first one. Clones share the value.
 #[derive(Clone, Debug)]
 pub struct BrokerEpoch(Arc<AtomicI64>);
 
 impl BrokerEpoch {
+    /// Returns the current epoch.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Acquire)
     }
 
-    /// To be called with every registration.
+    /// Sets the epoch after a registration.
     pub fn set(&self, epoch: i64) {
         self.0.store(epoch, Ordering::Release);
     }

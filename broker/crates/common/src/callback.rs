@@ -1,9 +1,9 @@
-//! Callbacks that somebody waits for.
+//! Completion callbacks that are guaranteed to run.
 
 use std::marker::PhantomData;
 
-/// A callback that calls `done` in any case: with `None` if it is dropped uncalled, because who had it
-/// panicked. Who waits for the answer would wait for ever otherwise.
+/// Returns a callback that always calls `done`: with `None` if it is dropped without being called, for example in a
+/// panic. The waiting task would otherwise hang forever.
 pub fn surely_called<T>(done: impl FnOnce(Option<T>) + Send) -> impl FnOnce(T) + Send {
     let uncalled = Uncalled { done: Some(done), _told: PhantomData };
     move |told| uncalled.call(told)

@@ -2,7 +2,7 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// The only clock of the request path.
+/// The single source of time for request handling.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     /// Tokio's type, so that the monotonic time follows a paused runtime in simulations.
@@ -10,22 +10,23 @@ pub struct Clock {
 }
 
 impl Clock {
+    /// Creates a clock whose monotonic time starts now.
     pub fn new() -> Self {
         Self { started: tokio::time::Instant::now() }
     }
 
-    /// Milliseconds since 1970: for timestamps that others see.
+    /// Returns the milliseconds since the Unix epoch, for externally visible timestamps.
     pub fn wall_ms(self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// Milliseconds since the start: for timeouts, because it never jumps.
+    /// Returns the milliseconds since startup. Use it for timeouts, because it never jumps.
     pub fn monotonic_ms(self) -> i64 {
         i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// When the process began to serve.
+    /// Returns the instant at which the clock was created.
     pub fn started(self) -> Instant {
         self.started.into_std()
     }

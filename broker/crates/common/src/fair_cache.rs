@@ -1,6 +1,6 @@
 //! A cache that is bounded in entries and in bytes, and shared fairly between principals.
 //!
-//! One principal may fill an otherwise unused cache. When the cache is full, a request for more room evicts idle
+//! One principal may fill an otherwise unused cache. When the cache is full, a request for more space evicts idle
 //! entries, and then the least recently used entries of the principal that holds the most. Only a principal that holds
 //! more than the requester would hold loses entries. With `n` principals, one that holds at most `1/n` of both limits
 //! therefore never loses an active entry to another principal.
@@ -39,7 +39,7 @@ pub struct Limits {
     pub fix: &'static str,
 }
 
-/// The result of a request for room.
+/// The result of a request for space.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Admission<K> {
@@ -122,7 +122,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
     }
 
     /// Inserts an entry whose key and value hold `heap_bytes` on the heap. The request is rejected if the key is in use
-    /// or there is no room.
+    /// or there is no space.
     pub fn insert(
         &mut self,
         owner: &Principal,
@@ -153,7 +153,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
         heap_bytes: usize,
         now_ms: i64,
     ) -> Admission<K> {
-        // The entry must not be evicted as idle to make room for itself.
+        // The entry must not be evicted as idle to free space for itself.
         let is_owned = self.get_mut(owner, key, now_ms).is_some();
         let Some(old) = self.entries.get(key).filter(|_| is_owned).map(|entry| entry.bytes) else {
             return Admission { is_granted: false, evicted: Vec::new() };

@@ -1,7 +1,7 @@
-//! Log lines, on stderr; and the few phrases on stdout that containers and scripts wait for.
+//! Logging to stderr, and the readiness lines on stdout that containers and scripts wait for.
 //!
-//! Levels can be changed at run time by logger, as `kafka-configs.sh --entity-type broker-loggers`
-//! does. Nothing is logged per request at the default level, but for faults: see [`repeats`].
+//! Log levels can be changed per logger at run time with `kafka-configs.sh --entity-type broker-loggers`. At the
+//! default level, requests are logged only if they fail; see [`repeats`].
 
 mod aliases;
 pub mod audit;
@@ -40,7 +40,7 @@ pub const LOGGERS: [&str; 11] = [
 
 const ROOT: &str = "root";
 
-/// Kafka's names of levels, as they are shown and set.
+/// Kafka's level names and their `tracing` equivalents.
 const LEVELS: [(&str, &str); 6] = [
     ("DEBUG", "debug"),
     ("ERROR", "error"),
@@ -50,6 +50,7 @@ const LEVELS: [(&str, &str); 6] = [
     ("WARN", "warn"),
 ];
 
+/// The reason that logging could not be initialized.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
     #[error(
@@ -81,7 +82,7 @@ pub struct LogLevels {
 }
 
 struct State {
-    /// What `barnabas.log.level` says.
+    /// The value of `barnabas.log.level`.
     configured: String,
     /// Levels set at run time, by logger.
     set: BTreeMap<&'static str, &'static str>,
@@ -95,10 +96,10 @@ impl std::fmt::Debug for LogLevels {
     }
 }
 
-/// Sends log lines of at least `level` to stderr. Once per process.
+/// Initializes logging to stderr with the filter `level`. Call it once per process.
 ///
 /// # Errors
-/// A level that cannot be read, or a second call.
+/// `level` is invalid, the logging thread cannot start, or logging is already initialized.
 pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     let bad_level = |_| LoggingError::Level { level: level.to_owned() };
     let filter = EnvFilter::try_new(aliases::expand(level)).map_err(bad_level)?;
@@ -117,24 +118,23 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     Ok(LogLevels { state: Arc::new(Mutex::new(state)) })
 }
 
-/// Says on stderr why a node does not run, to those who read JSON there: whatever the level, and also
-/// before [`init`].
+/// Logs a fatal error to stderr as JSON, regardless of the log level and even before [`init`].
 pub fn complain_in_json(sentence: &str) {
     let lines = fmt::layer().with_writer(io::stderr).with_ansi(false).event_format(json::Json);
     let registry = tracing_subscriber::registry().with(lines);
     tracing::subscriber::with_default(registry, || tracing::error!("{sentence}"));
 }
 
-/// Prints a line on stdout, for those who wait for it there (containers, test harnesses).
+/// Prints a line to stdout, where containers and test harnesses wait for it.
 #[allow(clippy::print_stdout, reason = "scripts wait for the readiness lines on stdout")]
 pub fn announce(line: &str) {
     use std::io::Write as _;
     let mut stdout = io::stdout().lock();
-    // Nobody may be reading; that is no reason to stop.
+    // A closed stdout is no reason to stop.
     let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
 }
 
-/// What Kafka prints when a broker may serve, in its words.
+/// Prints Kafka's log lines for a broker that has been unfenced.
 pub fn announce_unfenced(node_id: i32) {
     announce(&format!(
         "[BrokerLifecycleManager id={node_id}] The broker has caught up. \
@@ -146,28 +146,28 @@ pub fn announce_unfenced(node_id: i32) {
     ));
 }
 
-/// What Kafka prints last when a node starts, in its words.
+/// Prints Kafka's final startup line.
 pub fn announce_ready(node_id: i32) {
     announce(&format!("[KafkaRaftServer nodeId={node_id}] Kafka Server started"));
 }
 
 impl LogLevels {
-    /// Levels that nothing obeys, for tests.
+    /// Creates levels that are not connected to a subscriber, for tests.
     pub fn detached(level: &str) -> Self {
         let state = State { configured: level.to_owned(), set: BTreeMap::new(), reload: None };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Every logger and its level, in Kafka's words.
+    /// Returns every logger with Kafka's name for its level.
     pub fn all(&self) -> Vec<(&'static str, &'static str)> {
         let state = self.state.lock();
         LOGGERS.into_iter().map(|logger| (logger, state.level(logger))).collect()
     }
 
-    /// Sets the levels of some loggers, or with None takes back what was set; all or nothing.
+    /// Atomically sets the levels of some loggers. `None` removes a logger's override.
     ///
     /// # Errors
-    /// Unknown loggers or levels, in Kafka's words.
+    /// A logger or level is unknown. The messages are Kafka's.
     pub fn alter(
         &self,
         changes: &[(&str, Option<&str>)],
@@ -219,7 +219,7 @@ fn known_level(logger: &str, level: Option<&str>) -> Result<Option<&'static str>
 }
 
 impl State {
-    /// The directives in force.
+    /// Returns the effective filter directives.
     fn filter(&self) -> String {
         let mut directives = vec![self.configured.clone()];
         // Later directives win; the map has outer modules before inner ones.
@@ -231,7 +231,7 @@ impl State {
         directives.join(",")
     }
 
-    /// The level of a logger: its own, or that of the nearest module around it.
+    /// Returns a logger's own level, or that of its nearest parent module.
     fn level(&self, logger: &str) -> &'static str {
         let filter = self.filter();
         let mut nearest = ("", "INFO");

@@ -1,7 +1,7 @@
-//! Expressions that ids and names are to match, in the language that Kafka has for them: RE2's.
+//! Regular expressions for ids and names, in the RE2 syntax that Kafka uses.
 //!
-//! The crate behind this speaks nearly the same; what it reads differently is rewritten. Matching takes
-//! time that is linear in the text, whatever the expression.
+//! The `regex` crate accepts nearly the same syntax, and the differences are translated. Matching always takes time
+//! linear in the text.
 //!
 //! Clients supply the expressions, so the memory for parsing, compiling and matching is limited. The crate's own size limit
 //! applies only after parsing, when every Unicode class has already been expanded.
@@ -15,10 +15,10 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::blocking;
 
-/// What a compiled expression may take: one of a few bytes can ask for very much.
+/// The size limit of a compiled expression. A short expression can compile to a very large one.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// To ignore case, each character of a class is looked at, up to a million, before the size is known.
+/// Case folding visits every character of a class, up to a million, before the compiled size is known.
 const WIDE_CLASSES_MAX: usize = 64;
 
 /// The parser expands each Unicode class, such as `\pL`, to as much as 6 KB of ranges.
@@ -30,10 +30,11 @@ const CHEAP_BYTES_MAX: usize = 256;
 /// Held while any other expression is compiled, which can take tens of megabytes.
 static EXPENSIVE_COMPILATION: Mutex<()> = Mutex::new(());
 
+/// A compiled RE2 expression that matches whole strings.
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
 
-/// The expression cannot be understood, or is too large.
+/// The expression is invalid or too large.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PatternError {
     #[error(transparent)]
@@ -46,7 +47,7 @@ pub enum PatternError {
     TooManyClasses(usize),
     #[error("a group name may contain only ASCII letters, digits and underscores")]
     GroupName,
-    /// RE2 has no such flag, and with it nothing would mean what it seems to.
+    /// RE2 has no `x` flag, and it would change the meaning of the whole expression.
     #[error("unrecognized flag")]
     IgnoresSpaces,
 }
@@ -82,7 +83,7 @@ impl Pattern {
             return Err(PatternError::TooWide);
         }
         let whole = format!(r"\A(?:{translated})\z");
-        // By itself it must make sense too: `a)(b` would in parentheses.
+        // Compile it unwrapped too, because `a)(b` is valid inside parentheses.
         let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
         if build(&translated)?.captures_len() > 1 {
             return Err(PatternError::GroupName);
@@ -90,7 +91,7 @@ impl Pattern {
         Ok(Self(build(&whole)?))
     }
 
-    /// Whether the whole text matches.
+    /// Returns whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
         self.0.is_match(text.as_bytes())
     }
@@ -108,14 +109,14 @@ fn has_flag(expression: &str, wanted: char) -> bool {
         .any(|group| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == wanted))
 }
 
-/// How many classes may reach far beyond ASCII, at most.
+/// Returns an upper bound on the number of classes that can extend far beyond ASCII.
 fn wide_classes(expression: &str) -> usize {
     let marks = [r"\p", r"\P", r"\x{", r"\u", r"\U", r"\D", r"\S", r"\W", "[:^"];
     let ranges = expression.split('-').filter(|end| end.starts_with(|c: char| !c.is_ascii()));
     ranges.count() + marks.iter().map(|mark| expression.matches(mark).count()).sum::<usize>()
 }
 
-/// The expression as the crate `regex` means it.
+/// Translates an RE2 expression to the syntax of the `regex` crate.
 fn translated(expression: &str) -> String {
     let mut out = String::with_capacity(expression.len() + 16);
     let mut rest = expression.chars().peekable();
@@ -124,7 +125,7 @@ fn translated(expression: &str) -> String {
             '\\' => escape(&mut out, &mut rest),
             '[' => class(&mut out, &mut rest),
             '(' => group(&mut out, &mut rest),
-            // What is no repetition stands for itself.
+            // A brace that does not start a repetition is a literal.
             '{' if !begins_repetition(rest.clone()) => out.push_str(r"\{"),
             _ => out.push(c),
         }
@@ -150,10 +151,10 @@ fn group(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
     out.push_str("(?:");
 }
 
-/// What follows on a backslash.
+/// Translates the sequence after a backslash.
 fn escape(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
     match rest.next() {
-        // Without an `E` it goes on to the end.
+        // Without `\E`, the quote extends to the end.
         Some('Q') => quoted(out, rest),
         Some('b') => out.push_str(r"(?-u:\b)"),
         Some('B') => out.push_str(r"(?-u:\B)"),
@@ -171,23 +172,23 @@ fn quoted(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
     }
 }
 
-/// An escape that means the same inside of a class.
+/// Translates an escape that means the same inside and outside a class.
 fn escaped(out: &mut String, rest: &mut Peekable<Chars<'_>>, c: char) {
     match c {
-        // Digits, words and spaces of ASCII.
+        // These classes are ASCII-only in RE2.
         'd' => out.push_str("[0-9]"),
         'D' => out.push_str("[^0-9]"),
         'w' => out.push_str("[0-9A-Za-z_]"),
         'W' => out.push_str("[^0-9A-Za-z_]"),
         's' => out.push_str(r"[\t\n\f\r ]"),
         'S' => out.push_str(r"[^\t\n\f\r ]"),
-        // Any punctuation stands for itself then.
+        // In RE2, any escaped punctuation is a literal.
         '_' | '<' | '>' => out.push(c),
-        // So that it is not taken for the beginning of flags.
+        // This keeps it from being mistaken for the start of a flag group.
         '(' => out.push_str(r"\x28"),
         _ => out.extend(['\\', c]),
     }
-    // The braces of `\p{Greek}` and `\x{41}` are no repetition.
+    // The braces of `\p{Greek}` and `\x{41}` are not a repetition.
     if matches!(c, 'p' | 'P' | 'x') && rest.peek() == Some(&'{') {
         copy_through(out, rest, '}');
     }
@@ -202,7 +203,7 @@ fn copy_through(out: &mut String, rest: &mut Peekable<Chars<'_>>, last: char) {
     }
 }
 
-/// A class in brackets. Its like has no operators and no classes in it, but `[:alpha:]`.
+/// Translates a bracketed class. RE2 has no set operators and no nested classes, except those like `[:alpha:]`.
 fn class(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
     out.push('[');
     if let Some(negation) = rest.next_if_eq(&'^') {
@@ -227,7 +228,7 @@ fn class(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
     }
 }
 
-/// A part of a class; whether it is one character, which may begin a range.
+/// Translates one item of a class. Returns whether it is a single character, which can start a range.
 fn class_item(out: &mut String, rest: &mut Peekable<Chars<'_>>, first: char) -> bool {
     match first {
         '[' if begins_named_class(rest.clone()) => {
@@ -248,14 +249,14 @@ fn class_item(out: &mut String, rest: &mut Peekable<Chars<'_>>, first: char) -> 
     true
 }
 
-/// Whether `[` begins `[:alpha:]` or `[:^alpha:]`.
+/// Returns whether `[` starts `[:alpha:]` or `[:^alpha:]`.
 fn begins_named_class(rest: Peekable<Chars<'_>>) -> bool {
     let ahead: String = rest.take(12).collect();
     let name = ahead.strip_prefix(':').and_then(|ahead| ahead.split_once(":]"));
     name.is_some_and(|(name, _)| name.bytes().all(|b| b == b'^' || b.is_ascii_lowercase()))
 }
 
-/// Whether `{` begins `{2}`, `{2,}` or `{2,3}`.
+/// Returns whether `{` starts `{2}`, `{2,}` or `{2,3}`.
 fn begins_repetition(rest: Peekable<Chars<'_>>) -> bool {
     let inner: String = rest.take_while(|c| *c != '}').take(12).collect();
     let (least, most) = inner.split_once(',').unwrap_or((&inner, ""));
@@ -267,7 +268,7 @@ fn begins_repetition(rest: Peekable<Chars<'_>>) -> bool {
 mod tests {
     use super::*;
 
-    /// As `com.google.re2j` 1.8 has it, which Kafka uses.
+    /// The expected results are those of `com.google.re2j` 1.8, which Kafka uses.
     #[test]
     fn expressions_mean_what_they_mean_to_kafka() {
         for (expression, matching, others) in [

@@ -1,9 +1,9 @@
-//! Who somebody is to the authorizer: a kind and a name, `User:alice` as text.
+//! Principals: a type and a name, written as `User:alice`.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Who sends the requests of a connection. PLAINTEXT listeners know nobody by name.
+/// The identity of a connection (Kafka's `KafkaPrincipal`). On PLAINTEXT listeners it is `User:ANONYMOUS`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     pub kind: Arc<str>,
@@ -11,26 +11,26 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// The kind of all who log in.
+    /// The principal type of all authenticated clients.
     pub const USER: &str = "User";
 
-    /// Reads `User:alice`, as settings and ACLs must have it. `None`: it has no kind.
+    /// Parses `User:alice`, the form that configs and ACLs require. Returns `None` if the type is missing.
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
         Some(Self { kind: kind.into(), name: name.into() })
     }
 
-    /// Reads `User:alice`, and `alice` as the user of this name.
+    /// Parses `User:alice`, and treats a bare `alice` as a user.
     pub fn parse_or_user(text: &str) -> Self {
         Self::parse(text).unwrap_or_else(|| Self::user(text))
     }
 
-    /// `User:NAME`.
+    /// Returns `User:NAME`.
     pub fn user(name: &str) -> Self {
         Self { kind: Self::USER.into(), name: name.into() }
     }
 
-    /// `User:ANONYMOUS`.
+    /// Returns `User:ANONYMOUS`.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }

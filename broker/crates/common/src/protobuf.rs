@@ -1,6 +1,6 @@
-//! Protobuf's wire format: numbered fields, each a number or bytes.
+//! A reader for the Protobuf wire format: numbered fields that hold a number or bytes.
 
-/// A field as it lies there.
+/// The raw value of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Value<'a> {
     /// A varint, or 4 or 8 bytes.
@@ -8,7 +8,7 @@ pub enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-/// The fields of a message. After an error comes nothing.
+/// Returns the fields of a message. The iterator ends after an error.
 pub fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Result<(u64, Value<'_>), &'static str>> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {

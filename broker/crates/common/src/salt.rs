@@ -1,19 +1,19 @@
-//! Salts and nonces, in the form that Kafka's own tools give them.
+//! Generates SCRAM salts and nonces in the same format as Kafka's tools.
 
 use aws_lc_rs::rand;
 
-/// 130 bits in base 36: 25 or 26 signs.
+/// Masks a 17-byte number to 130 bits, which is 25 or 26 digits in base 36.
 const BITS_IN_FIRST_BYTE: u8 = 0b11;
 
-/// A random text that is never the same twice: for a nonce, or the salt of a new password.
+/// Returns a random string for a nonce or for the salt of a new password.
 pub fn random() -> String {
     let mut bytes = [0; 17];
-    // It fails only where the system has no randomness, and there no TLS and no id could be made either.
+    // This fails only if the OS has no randomness, in which case TLS and ID generation fail too.
     assert!(rand::fill(&mut bytes).is_ok(), "the OS random number generator failed");
     text(bytes)
 }
 
-/// The same made of a digest: always the same for it.
+/// Derives a string in the same format from a digest, deterministically.
 pub fn text_of(digest: &[u8]) -> String {
     text(digest.first_chunk().copied().unwrap_or_default())
 }

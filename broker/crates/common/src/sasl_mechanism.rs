@@ -2,20 +2,22 @@
 
 use std::fmt;
 
-/// A mechanism that works here.
+/// A supported SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SaslMechanism {
     Plain,
     ScramSha256,
     ScramSha512,
-    /// For clients only: nodes fetch no tokens.
+    /// For clients only, because nodes do not fetch tokens.
     OauthBearer,
 }
 
 impl SaslMechanism {
+    /// All supported mechanisms.
     pub const ALL: [Self; 4] =
         [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OauthBearer];
 
+    /// Returns the SASL name, such as `SCRAM-SHA-256`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -25,11 +27,12 @@ impl SaslMechanism {
         }
     }
 
+    /// Returns the mechanism with this SASL name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    /// The login module that has its options in JAAS settings.
+    /// Returns the simple class name of the mechanism's JAAS login module.
     pub fn module(self) -> &'static str {
         match self {
             Self::Plain => "PlainLoginModule",

@@ -1,4 +1,4 @@
-//! What a password becomes (RFC 5802, section 3): the server keeps these and never the password.
+//! SCRAM key derivation (RFC 5802, section 3). The server stores these keys and never the password.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -10,14 +10,14 @@ use controller::command::{
 
 use crate::sasl_mechanism::SaslMechanism;
 
-/// SCRAM by its hash function.
+/// A SCRAM mechanism, identified by its hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ScramMechanism {
     Sha256,
     Sha512,
 }
 
-/// What a server knows of a user.
+/// The stored SCRAM credential of a user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramKeys {
     pub salt: Vec<u8>,
@@ -27,15 +27,16 @@ pub struct ScramKeys {
 }
 
 impl ScramMechanism {
+    /// Both SCRAM mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Fewer are a danger to whoever uses the password elsewhere too; Kafka takes none with less.
+    /// The minimum iteration count, as in Kafka. Fewer would make a leaked credential too easy to crack.
     pub const ITERATIONS_MIN: u32 = SCRAM_ITERATIONS_MIN.cast_unsigned();
 
-    /// What the cluster keeps for a user at most.
+    /// The maximum iteration count of a stored credential.
     pub const ITERATIONS_MAX: u32 = SCRAM_ITERATIONS_MAX.cast_unsigned();
 
-    /// `None`: this mechanism of SASL is none of SCRAM's.
+    /// Converts a SASL mechanism, or returns `None` if it is not SCRAM.
     pub fn of(mechanism: SaslMechanism) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.sasl() == mechanism)
     }
@@ -47,11 +48,12 @@ impl ScramMechanism {
         }
     }
 
+    /// Returns the SASL name, such as `SCRAM-SHA-256`.
     pub fn name(self) -> &'static str {
         self.sasl().name()
     }
 
-    /// The number in records and requests.
+    /// Returns the value used in metadata records and requests.
     pub fn code(self) -> i8 {
         match self {
             Self::Sha256 => SCRAM_SHA_256,
@@ -59,10 +61,12 @@ impl ScramMechanism {
         }
     }
 
+    /// Returns the mechanism with this wire value.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }
 
+    /// Returns the mechanism with this SASL name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
@@ -83,31 +87,31 @@ impl ScramMechanism {
         digest::digest(algorithm, data).as_ref().to_vec()
     }
 
-    /// The password after `iterations` rounds: what takes long, on purpose.
+    /// Derives the salted password with PBKDF2, which is deliberately slow.
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let (algorithm, bytes) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
             Self::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, 64),
         };
         let mut salted = vec![0; bytes];
-        // Kafka takes the bytes as they are, without SASLprep.
+        // Like Kafka, use the raw bytes without SASLprep.
         pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
         salted
     }
 
-    /// What a client proves to know, and a server keeps the digest of.
+    /// Returns `ClientKey`. The server stores only its digest.
     pub fn client_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hmac(salted_password, b"Client Key")
     }
 
-    /// What a server proves to know.
+    /// Returns `ServerKey`, with which the server signs its proof.
     pub fn server_key(self, salted_password: &[u8]) -> Vec<u8> {
         self.hmac(salted_password, b"Server Key")
     }
 }
 
 impl ScramKeys {
-    /// The keys of a password that has been salted already, as AlterUserScramCredentials brings it.
+    /// Derives the keys from a salted password, as sent in AlterUserScramCredentials.
     pub fn from_salted_password(
         mechanism: ScramMechanism,
         salted_password: &[u8],
@@ -119,6 +123,7 @@ impl ScramKeys {
         Self { salt, iterations, stored_key, server_key }
     }
 
+    /// Derives the keys from a cleartext password.
     pub fn from_password(
         mechanism: ScramMechanism,
         password: &str,
@@ -130,7 +135,7 @@ impl ScramKeys {
     }
 }
 
-/// Keys stay out of logs.
+/// Omits the keys, to keep them out of logs.
 impl fmt::Debug for ScramKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramKeys").field("iterations", &self.iterations).finish_non_exhaustive()

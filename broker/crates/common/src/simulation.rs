@@ -1,9 +1,9 @@
-//! What the simulations of this crate share: many seeds, and all that happens drawn from one.
+//! Seed handling and random numbers for the deterministic simulations of this crate.
 
-/// In the long form there are so many times more seeds.
+/// The factor by which `BARNABAS_LONG` multiplies the number of seeds.
 const LONG: u64 = 200;
 
-/// Numbers drawn from a seed, by SplitMix64.
+/// A seeded SplitMix64 generator.
 #[derive(Debug)]
 pub struct Random(u64);
 
@@ -12,7 +12,7 @@ impl Random {
         Self(seed)
     }
 
-    /// Below `bound`; 0 if that is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -22,7 +22,7 @@ impl Random {
     }
 }
 
-/// The first of so many seeds whose life fails, and how. `BARNABAS_SEED` says with which one to begin.
+/// Runs `seeds` seeds and returns the first failure. `BARNABAS_SEED` sets the first seed.
 pub fn first_failure(seeds: u64, live: impl Fn(u64) -> Result<(), String>) -> Option<String> {
     let chosen = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let first: u64 = chosen.unwrap_or(0);
@@ -32,7 +32,7 @@ pub fn first_failure(seeds: u64, live: impl Fn(u64) -> Result<(), String>) -> Op
     })
 }
 
-/// So many seeds, or those of the long form if `BARNABAS_LONG` is set.
+/// Returns `seeds`, multiplied by [`LONG`] if `BARNABAS_LONG` is set.
 pub fn short_or_long(seeds: u64) -> u64 {
     if std::env::var("BARNABAS_LONG").is_ok() { LONG * seeds } else { seeds }
 }

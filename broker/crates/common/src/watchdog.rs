@@ -76,6 +76,7 @@ impl Registration {
         Self { id, task }
     }
 
+    /// Returns a handle to the registered task.
     pub fn task(&self) -> Task {
         self.task.clone()
     }
@@ -93,6 +94,7 @@ impl Task {
         CURRENT.with_borrow(Clone::clone)
     }
 
+    /// Returns whether the watchdog has abandoned this task.
     pub fn is_abandoned(&self) -> bool {
         self.0.is_abandoned.load(Ordering::Acquire)
     }

@@ -1,4 +1,4 @@
-//! Settings of a node in a cluster that are honoured, and hurt only later: each is said once, at the start.
+//! Startup warnings for cluster configs that are valid but cause problems later.
 
 use std::net::IpAddr;
 

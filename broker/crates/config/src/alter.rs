@@ -1,4 +1,4 @@
-//! Whether configs that somebody wants to set at run time may be: Kafka's checks in Kafka's words.
+//! Validates dynamic config changes, with Kafka's checks and error messages.
 
 mod broker;
 
@@ -13,7 +13,7 @@ use super::{BrokerConfig, log_config};
 /// Configs of one resource by name.
 pub type Configs<'a> = BTreeMap<&'a str, &'a str>;
 
-/// A change that is refused.
+/// A rejected config change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AlterError {
     /// Error code INVALID_CONFIG.
@@ -29,10 +29,10 @@ use broker_common::logging::AlterLevelError;
 use broker_common::pattern::Pattern;
 
 impl BrokerConfig {
-    /// Checks the configs a topic would have.
+    /// Validates the proposed configs of a topic.
     ///
     /// # Errors
-    /// An unknown name, a bad value, or values that contradict each other or the broker's.
+    /// A key is unknown, a value is invalid, or values contradict each other or the broker's.
     pub fn validate_topic_configs(&self, configs: &Configs<'_>) -> Result<(), AlterError> {
         let mut values = BTreeMap::new();
         for (name, text) in configs {
@@ -59,10 +59,10 @@ impl BrokerConfig {
         Ok(())
     }
 
-    /// Checks the configs a group would have.
+    /// Validates the proposed configs of a group.
     ///
     /// # Errors
-    /// An unknown name, a bad value, or one outside the range the broker keys allow.
+    /// A key is unknown, or a value is invalid or outside the range that the broker configs allow.
     pub fn validate_group_configs(
         &self,
         group: &str,
@@ -111,7 +111,7 @@ impl BrokerConfig {
         Ok(())
     }
 
-    /// What the broker lets groups set, from and to, where it has bounds.
+    /// Returns the minimum and maximum that the broker allows for a group config, where it has such bounds.
     pub(super) fn group_range(&self, name: &str) -> (Option<i64>, Option<i64>) {
         let [min, max] = table::group_bounds(name).map(|key| self.number(key?));
         (min, max)
@@ -163,10 +163,10 @@ impl BrokerConfig {
     }
 }
 
-/// Checks the configs a client-metrics subscription would have (KIP-714).
+/// Validates the proposed configs of a client metrics subscription (KIP-714).
 ///
 /// # Errors
-/// An unknown name or a bad value.
+/// The subscription name is empty, a key is unknown or a value is invalid.
 pub fn validate_client_metrics_configs(
     subscription: &str,
     configs: &Configs<'_>,
@@ -215,27 +215,27 @@ fn client_match(pattern: &str) -> Result<(), AlterError> {
     Err(InvalidConfig(format!("Illegal client matching pattern: {pattern}")))
 }
 
-/// Whether the config is a list, to which elements can be added and from which they can be taken.
+/// Returns whether the config is a list, which supports APPEND and SUBTRACT.
 pub fn is_list(scope: Scope, name: &str) -> bool {
     let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
     key.is_some_and(|key| key.kind == Kind::List)
 }
 
-/// The elements of a list that is not set, from which an addition starts.
+/// Returns the default of a list config, which is the starting point for APPEND on an unset list.
 pub fn list_default(scope: Scope, name: &str) -> Option<&'static str> {
     let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
     key?.default
 }
 
-/// How Kafka begins to say that a change is meant for another broker, by what is to change.
+/// The prefix of Kafka's error for a config change that is addressed to another broker.
 pub const CONFIGS_OF_ANOTHER: &str = "Unexpected broker id, expected";
+/// The prefix of Kafka's error for a logger change that is addressed to another broker.
 pub const LOGGERS_OF_ANOTHER: &str = "Unexpected node id. Expected";
 
-/// Whether a resource's name is the id of this broker: others are asked themselves, as `of_another`
-/// begins to say.
+/// Checks that a resource name is this broker's ID. Requests about another broker must be sent to that broker.
 ///
 /// # Errors
-/// A name that is no broker id, or another broker's.
+/// The name is not an integer, or it is another broker's ID, in which case the message starts with `error_prefix`.
 pub fn must_be_this_broker(
     resource_name: &str,
     node_id: i32,

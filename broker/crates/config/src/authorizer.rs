@@ -1,4 +1,4 @@
-//! Who decides what clients may do, and who needs no permission.
+//! The authorizer configuration: `authorizer.class.name`, super users and the default for resources without ACLs.
 
 use std::collections::HashSet;
 
@@ -15,14 +15,14 @@ const SUPER_USERS: &str = "super.users";
 const EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const EARLY: &str = "early.start.listeners";
 
-/// The authorizer that is there, by Kafka's name.
+/// The class name of Kafka's `StandardAuthorizer`, the only supported authorizer.
 const CLASS_NAME: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// What ZooKeeper's clusters had, and Kafka 4 has no more.
+/// The ZooKeeper-based authorizers, which Kafka 4 has removed.
 const FORMER_CLASS_NAMES: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
-/// Who needs no access control entry.
+/// The cases in which the authorizer allows an operation without a matching ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exceptions {
     /// `super.users`
@@ -31,7 +31,7 @@ pub struct Exceptions {
     pub everyone_if_no_acl_found: bool,
 }
 
-/// `None`: everybody may do everything.
+/// Builds the authorizer configuration. Returns `None` if no authorizer is configured.
 pub(super) fn build(
     layers: &Layers,
     listeners: &Listeners,
@@ -84,7 +84,7 @@ fn super_users(
     let listed = setting.map_or("", |setting| &setting.value);
     let users = listed_principals(listed).map(|one| one.map_err(refused));
     let users = users.collect::<Result<HashSet<_>, _>>()?;
-    // Names of certificates hold commas, so it may be one name, as in Kafka. It never is.
+    // Certificate names contain commas, so this parses as one name, as in Kafka. It is almost certainly a mistake.
     let are_two =
         |user: &&Principal| user.name.split(',').any(|part| part.trim().starts_with("User:"));
     if let Some(two) = users.iter().find(are_two) {
@@ -95,14 +95,14 @@ fn super_users(
     Ok(users)
 }
 
-/// The principals that `super.users` lists, and what is none.
+/// Parses the principals in a `super.users` value. An invalid entry yields its text as the error.
 pub fn listed_principals(text: &str) -> impl Iterator<Item = Result<Principal, &str>> {
     let listed = text.split(';').map(java_text::trim).filter(|text| !text.is_empty());
     listed.map(|text| Principal::parse(text).ok_or(text))
 }
 
-/// Only listeners that there are can start early. Those of controllers always do, as they have to: the
-/// metadata comes by them. Others may, and do not.
+/// Checks that every early start listener exists. Controller listeners always start early, because the metadata arrives
+/// through them. Other listeners may be listed, but do not start early.
 fn check_early_listeners(layers: &Layers, listeners: &Listeners) -> Result<(), ConfigError> {
     let Some(setting) = layers.given(EARLY) else { return Ok(()) };
     let there = |name: &str| {

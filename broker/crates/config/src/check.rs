@@ -1,4 +1,4 @@
-//! Judging the given settings: each against its row of the table, then against each other.
+//! Validation of the static config: each value against its row in the config table, then the values against each other.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::settings::{Layers, Setting, Settings, broker_key};
 use super::table::{self, ConfigKey, OWN_PREFIX, Scope};
 use super::value::{self, Value, split_list};
 
-/// Checks every given setting by itself.
+/// Validates each configured value on its own.
 ///
 /// # Errors
-/// A value its key does not take, and a protecting key that would take effect.
+/// A value is invalid, or it enables a security feature that is not implemented.
 pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     let mut ignored: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, setting) in settings {
@@ -33,7 +33,7 @@ pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Resul
     Ok(())
 }
 
-/// A key that guards something must not be accepted and then do nothing.
+/// Rejects a config that enables an unimplemented security feature, because ignoring it would be unsafe.
 fn protects(
     name: &str,
     key: &ConfigKey,
@@ -47,7 +47,7 @@ fn protects(
     Err(ConfigError::refused(name, Some(setting), why))
 }
 
-/// The warning about a key that the table does not have.
+/// Returns the warning for a key that is not in the config table.
 fn unknown(name: &str, setting: &Setting) -> String {
     let origin = &setting.origin;
     if let Some(reason) = no_key_of_ours(name) {
@@ -63,7 +63,7 @@ fn unknown(name: &str, setting: &Setting) -> String {
     }
 }
 
-/// Why a well-known name is no key: Kafka dropped it, or it belongs to something else.
+/// Returns the reason why a well-known name is ignored, for example because Kafka 4 removed it.
 fn no_key_of_ours(name: &str) -> Option<&'static str> {
     const ZOOKEEPER: &str = "Kafka 4 removed it along with ZooKeeper";
     const DROPPED: &str = "Kafka 4 removed it";
@@ -97,10 +97,10 @@ fn no_key_of_ours(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Checks settings against each other.
+/// Validates the constraints between configs.
 ///
 /// # Errors
-/// The first contradiction.
+/// The first violated constraint.
 pub(super) fn cross(layers: &Layers) -> Result<(), ConfigError> {
     at_most(layers, "group.min.session.timeout.ms", "group.max.session.timeout.ms")?;
     at_most(layers, "log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")?;
@@ -124,7 +124,7 @@ pub(super) fn cross(layers: &Layers) -> Result<(), ConfigError> {
     per_ip(layers)
 }
 
-/// Only directories that there are can be cordoned.
+/// Checks that every cordoned directory is a configured log directory.
 fn cordoned(layers: &Layers) -> Result<(), ConfigError> {
     const KEY: &str = "cordoned.log.dirs";
     let list = |key: &str| layers.given(key).map(|setting| split_list(&setting.value));
@@ -138,13 +138,13 @@ fn cordoned(layers: &Layers) -> Result<(), ConfigError> {
     Err(ConfigError::refused(KEY, layers.given(KEY), why))
 }
 
-/// Each cleaner thread needs room for keys.
+/// Checks that each cleaner thread gets more than 1 MiB of the dedupe buffer.
 fn dedupe_buffer(layers: &Layers) -> Result<(), ConfigError> {
     let key = "log.cleaner.dedupe.buffer.size";
     let threads = number(layers, "log.cleaner.threads")?.unwrap_or(1);
     let per_thread = number(layers, key)?.and_then(|bytes| bytes.checked_div(threads));
     if per_thread.is_some_and(|bytes| bytes <= 1 << 20) {
-        // In Kafka's words, of which the first two are Scala's.
+        // Kafka's message, including the prefix that Scala's `require` adds.
         let sentence =
             format!("requirement failed: {key} must be at least 1MB per cleaner thread.");
         return Err(ConfigError::Refused { at: Place::from(layers.given(key)), sentence });
@@ -160,7 +160,7 @@ fn number(layers: &Layers, key: &str) -> Result<Option<i64>, ConfigError> {
     }
 }
 
-/// `least` must not exceed `most`.
+/// Checks that the value of the first key does not exceed the value of the second.
 fn at_most(layers: &Layers, least: &str, most: &str) -> Result<(), ConfigError> {
     if let (Some(low), Some(high)) = (number(layers, least)?, number(layers, most)?)
         && low > high
@@ -202,7 +202,7 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// This node's id, from `node.id` or its old name.
+/// Returns the node ID from `node.id` or its legacy name `broker.id`. The default is 1.
 pub(super) fn node_id(layers: &Layers) -> Result<i32, ConfigError> {
     let (new, old) = (number(layers, "node.id")?, number(layers, "broker.id")?);
     let old_given = layers.given("broker.id");

@@ -10,6 +10,7 @@ use super::reader::Reader;
 /// The read size while loading, unless it is configured. Kafka's default is 5 MiB.
 const LOAD_BUFFER_BYTES: usize = 1 << 20;
 
+/// The configs of the group, transaction and share coordinators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CoordinatorsConfig {
     pub offsets_log: CoordinatorLogConfig,
@@ -22,7 +23,7 @@ pub struct CoordinatorsConfig {
     pub state_max_bytes: Option<u64>,
 }
 
-/// The settings of one internal topic.
+/// The configs of one internal topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CoordinatorLogConfig {
     pub compression: Compression,

@@ -1,8 +1,7 @@
-//! What `DescribeConfigs` says: every key with its value, where it comes from, and its synonyms in
-//! the order in which they count.
+//! The contents of DescribeConfigs responses: each key with its value, its source and its synonyms in precedence order.
 //!
-//! Source and synonyms follow Kafka to the letter, including that a topic key whose broker key is
-//! not given itself shows no synonyms.
+//! Sources and synonyms match Kafka exactly. For example, a topic key has no synonyms if its broker key is set only
+//! through a synonym.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +14,18 @@ use super::{BrokerConfig, log_config};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub name: String,
-    /// None: no value, or one that must not be shown.
+    /// `None` if the config has no value or is sensitive.
     pub value: Option<String>,
     pub source: ConfigSource,
     pub is_read_only: bool,
     pub is_sensitive: bool,
-    /// None: unknown.
+    /// `None` if the key is unknown.
     pub kind: Option<Kind>,
     pub synonyms: Vec<Synonym>,
     pub documentation: Option<&'static str>,
 }
 
-/// One of the places a value may come from, strongest first in [`ConfigEntry::synonyms`].
+/// A candidate source of a value. [`ConfigEntry::synonyms`] lists them with the highest precedence first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synonym {
     pub name: String,
@@ -34,7 +33,7 @@ pub struct Synonym {
     pub source: ConfigSource,
 }
 
-/// Where a value comes from; the numbers are those of the protocol.
+/// The source of a config value. The discriminants are the wire values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigSource {
@@ -49,23 +48,23 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The number in a `DescribeConfigs` response.
+    /// Returns the `config_source` value for a DescribeConfigs response.
     pub fn wire_id(self) -> i8 {
         self as i8
     }
 }
 
 impl ConfigEntry {
-    /// The number of the type in a `DescribeConfigs` response; 0 is unknown.
+    /// Returns the `config_type` value for a DescribeConfigs response. 0 means unknown.
     pub fn wire_type(&self) -> i8 {
         self.kind.map_or(0, Kind::wire_id)
     }
 }
 
-/// What is set on one resource at run time, by name.
+/// The dynamic configs of one resource, by name.
 pub type Overrides<'a> = BTreeMap<&'a str, &'a str>;
 
-/// The configs of this broker.
+/// Describes the configs of this broker.
 pub fn broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
     let layers = config.layers();
     let shown = table::keys(Scope::Broker)
@@ -80,27 +79,27 @@ pub fn broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
     names.into_iter().map(|name| broker_entry(layers, name)).collect()
 }
 
-/// The dynamic configs that all brokers share.
+/// Describes the cluster-wide dynamic defaults.
 pub fn default_broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
     let shared =
         Layers { dynamic_default: config.layers().dynamic_default.clone(), ..Layers::default() };
     let entry = |name: &String| {
         let mut entry = broker_entry(&shared, name);
         entry.synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
-        // As it was written: no broker's value is made of it here.
+        // Show the raw value, because it is not resolved for any specific broker.
         entry.value = entry.synonyms.first().and_then(|synonym| synonym.value.clone());
         entry
     };
     shared.dynamic_default.keys().map(entry).collect()
 }
 
-/// The configs of a topic that sets `overrides`.
+/// Describes the configs of a topic with the given `overrides`.
 pub fn topic(config: &BrokerConfig, overrides: &Overrides<'_>) -> Vec<ConfigEntry> {
     let entry = |key| resource_entry(config.layers(), key, overrides, ConfigSource::Topic);
     shown(config.layers(), Scope::Topic, overrides).map(entry).collect()
 }
 
-/// The configs of a group that sets `overrides`.
+/// Describes the configs of a group with the given `overrides`.
 pub fn group(config: &BrokerConfig, overrides: &Overrides<'_>) -> Vec<ConfigEntry> {
     let entry = |key: &'static ConfigKey| {
         let mut entry = resource_entry(config.layers(), key, overrides, ConfigSource::Group);
@@ -112,14 +111,14 @@ pub fn group(config: &BrokerConfig, overrides: &Overrides<'_>) -> Vec<ConfigEntr
     shown(config.layers(), Scope::Group, overrides).map(entry).collect()
 }
 
-/// The configs of a client-metrics subscription that sets `overrides`.
+/// Describes the configs of a client metrics subscription with the given `overrides`.
 pub fn client_metrics(overrides: &Overrides<'_>) -> Vec<ConfigEntry> {
     let none = Layers::default();
     let entry = |key| resource_entry(&none, key, overrides, ConfigSource::ClientMetrics);
     shown(&none, Scope::ClientMetrics, overrides).map(entry).collect()
 }
 
-/// Log levels by logger.
+/// Describes log levels, given as pairs of logger name and level.
 pub fn broker_loggers<'a>(
     levels: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Vec<ConfigEntry> {
@@ -136,8 +135,7 @@ pub fn broker_loggers<'a>(
     levels.into_iter().map(entry).collect()
 }
 
-/// Tools (kafka-ui) read the broker's version from this key, which Kafka dropped; without it they
-/// take the broker for one of version 1.0.
+/// Kafka 4 removed this key, but tools such as kafka-ui read the broker version from it and otherwise assume 1.0.
 const INTER_BROKER_PROTOCOL: &str = "inter.broker.protocol.version";
 const INTER_BROKER_PROTOCOL_SHOWN: &str = "4.4-IV0";
 
@@ -157,7 +155,7 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
         name: name.to_owned(),
         value,
         source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
-        // Kafka says so of every name with a listener's prefix, although it takes new values.
+        // Kafka reports every listener-prefixed name as read-only, even if it can be altered.
         is_read_only: key.is_none_or(|key| key.name != name || key.update == UpdateMode::ReadOnly),
         is_sensitive,
         kind: key.map(|key| key.kind),
@@ -175,7 +173,7 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
     entry
 }
 
-/// The value of a broker key now, as it is shown.
+/// Returns the effective value of a broker config, formatted for display.
 fn in_force(layers: &Layers, name: &str, key: &ConfigKey) -> Option<String> {
     let text = match layers.given(name) {
         Some(setting) => setting.value.as_str(),
@@ -184,7 +182,7 @@ fn in_force(layers: &Layers, name: &str, key: &ConfigKey) -> Option<String> {
     Some(if key.name == name { show(key, text) } else { text.to_owned() })
 }
 
-/// A value in the form of its type; of an internal key as it was written.
+/// Normalizes a value according to its type. Values of internal keys are returned unchanged.
 fn show(key: &ConfigKey, text: &str) -> String {
     if key.internal {
         return text.to_owned();
@@ -192,9 +190,9 @@ fn show(key: &ConfigKey, text: &str) -> String {
     value::parse(key, key.name, text).map_or_else(|_| text.to_owned(), |value| value.to_string())
 }
 
-/// Where the value of the broker key `name` may come from: all `names` in the layer of this
-/// broker, then in that of all brokers, then in the fixed settings, then their defaults; without
-/// what stands before the first that is called `name` itself.
+/// Returns the synonyms of the broker config `name`. It looks up all `names` in the per-broker dynamic configs, the
+/// cluster-wide dynamic defaults, the static configs and the defaults, in that order. As in Kafka, entries before the
+/// first one called `name` are dropped.
 fn synonyms(layers: &Layers, name: &str, names: &[&str], is_sensitive: bool) -> Vec<Synonym> {
     let from = |layer: &Settings, source| {
         let given = names.iter().filter_map(|name| Some((*name, layer.get(*name)?)));
@@ -220,7 +218,8 @@ fn default_synonym(key: &'static ConfigKey) -> Option<Synonym> {
     Some(Synonym { name: key.name.to_owned(), value, source: ConfigSource::Default })
 }
 
-/// The keys of a resource that are shown: internal ones only when they or their default are set.
+/// Returns the keys to describe for a resource. Internal keys are included only if they or their broker default are
+/// set.
 fn shown(
     layers: &Layers,
     scope: Scope,

@@ -1,8 +1,8 @@
-//! `KAFKA_*` environment variables, by the rules of the `apache/kafka` image.
+//! Reads configs from `KAFKA_*` environment variables, following the rules of the `apache/kafka` image.
 //!
-//! `KAFKA_LOG_DIRS` sets `log.dirs`: the prefix goes, letters become small, `_` becomes `.`, `__`
-//! becomes `_` and `___` becomes `-`. `KAFKA_CFG_*` (Bitnami's images) and our own `BARNABAS_*`
-//! follow the same rule. Variables that only concern a Java process are left out.
+//! `KAFKA_LOG_DIRS` sets `log.dirs`: the prefix is removed, the rest is lowercased, `_` becomes `.`, `__` becomes `_`
+//! and `___` becomes `-`. `KAFKA_CFG_*` (Bitnami images) and `BARNABAS_*` follow the same rule. JVM-only variables are
+//! ignored.
 
 use std::path::PathBuf;
 
@@ -10,30 +10,30 @@ use super::quorum::VOTERS;
 use super::reader::ADD_SCRAM;
 use super::settings::{Origin, Setting, Settings};
 
-/// What the environment says.
+/// The configuration read from environment variables.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     pub settings: Settings,
     pub cluster_id: Option<String>,
-    /// Lines for the log: what was left out and what was derived.
+    /// Log messages about ignored variables and derived configs.
     pub notes: Vec<String>,
-    /// In the image: where a `server.properties` counts that its user has mounted.
+    /// The path where the Docker image looks for a mounted `server.properties`.
     pub mounted: Option<PathBuf>,
 }
 
-/// Set by the Dockerfile alone, so it also says that this is the image.
+/// Only the Dockerfile sets this variable, so it also indicates that the process runs in the image.
 const MOUNTED: &str = "BARNABAS_MOUNTED_CONFIG";
 
-/// The nodes that commands ask where they are not told.
+/// The variable with the default bootstrap servers for CLI commands.
 pub const BOOTSTRAP_VARIABLE: &str = "BARNABAS_BOOTSTRAP";
 
-/// How commands get in there: a client's properties file.
+/// The variable with the path of the client properties file for CLI commands.
 pub const COMMAND_CONFIG_VARIABLE: &str = "BARNABAS_COMMAND_CONFIG";
 
-/// Both by one name.
+/// The variable that selects a CLI profile, which provides both bootstrap servers and client properties.
 pub const PROFILE_VARIABLE: &str = "BARNABAS_PROFILE";
 
-/// What only commands read: no settings of a node.
+/// Variables that only CLI commands read. They are not broker configs.
 const OF_COMMANDS: [&str; 3] = [BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE];
 
 /// Variables of the image that are not configuration keys and mean nothing without a JVM.
@@ -52,16 +52,16 @@ const JVM_ONLY: [&str; 12] = [
     "KAFKA_DEBUG",
 ];
 
-/// The words for `kafka-storage.sh format`, which the image runs at its first start.
+/// The variable with the arguments for `kafka-storage.sh format`, which Kafka's image runs on first startup.
 const FORMAT: &str = "STORAGE_FORMAT_ARGS";
 
 /// Variables that give the cluster id, in order of precedence.
 const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-/// Reads `variables` (as from `std::env::vars`, in any order).
+/// Extracts the configuration from `variables`, which may be in any order.
 pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environment {
     let mut variables: Vec<(String, String)> = variables.into_iter().collect();
-    // Bitnami's names first, so that the plain ones override them.
+    // Process Bitnami's names first, so that the plain names override them.
     variables.sort_by_key(|(name, _)| (!name.starts_with("KAFKA_CFG_"), name.clone()));
     let mut found = Environment::default();
     let mut jvm_only = Vec::new();
@@ -96,7 +96,7 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
     found
 }
 
-/// The file with the passwords of SASL, which Java is told by an option.
+/// Returns the path of the JAAS file if `variable` is `KAFKA_OPTS` and sets `java.security.auth.login.config`.
 fn jaas_file<'a>(variable: &str, value: &'a str) -> Option<&'a str> {
     let mut options = value.split_whitespace().filter(|_| variable == "KAFKA_OPTS");
     let file =
@@ -104,7 +104,7 @@ fn jaas_file<'a>(variable: &str, value: &'a str) -> Option<&'a str> {
     Some(file.trim_matches(['"', '\'']))
 }
 
-/// The configuration key that a variable sets, if its name says that it sets one.
+/// Returns the config key that a variable sets, if any.
 fn key_of(variable: &str) -> Option<String> {
     if OF_COMMANDS.contains(&variable) {
         return None;
@@ -122,9 +122,8 @@ fn key_of(variable: &str) -> Option<String> {
     (!key.is_empty()).then(|| format!("{prefix}{key}"))
 }
 
-/// Kubernetes gives every pod `KAFKA_PORT=tcp://10.0.0.1:9092` and the like when a service is
-/// called kafka, or `BARNABAS_PORT` when it is called barnabas. They are no settings, and have
-/// stopped many a broker.
+/// Returns whether Kubernetes injected this variable. If a service is named kafka or barnabas, every pod gets variables
+/// such as `KAFKA_PORT=tcp://10.0.0.1:9092`. Treating them as configs is a common cause of startup failures.
 fn is_service_link(name: &str, value: &str) -> bool {
     let service = name.strip_prefix("KAFKA_").or_else(|| name.strip_prefix("BARNABAS_"));
     service.is_some_and(|rest| {
@@ -134,7 +133,7 @@ fn is_service_link(name: &str, value: &str) -> bool {
     })
 }
 
-/// A log4j level as one of ours.
+/// Maps a log4j level to a `barnabas.log.level` value.
 fn log_level(level: &str) -> Option<&'static str> {
     match level.to_ascii_uppercase().as_str() {
         "OFF" => Some("off"),
@@ -153,12 +152,12 @@ impl Environment {
         self.settings.insert(key.to_owned(), Setting { value: value.to_owned(), origin });
     }
 
-    /// Nothing has to be formatted, but who votes first is said there (`--initial-controllers
-    /// ID@HOST:PORT:DIRECTORY-ID,...`), and who can log in first (`--add-scram
-    /// SCRAM-SHA-512=[name=admin,password=secret]`).
+    /// Extracts the initial voters (`--initial-controllers ID@HOST:PORT:DIRECTORY-ID,...`) and the bootstrap users
+    /// (`--add-scram SCRAM-SHA-512=[name=admin,password=secret]`) from the format arguments. Formatting itself is not
+    /// needed.
     fn add_format_words(&mut self, words: &str) {
         let mut words = words.split_whitespace().flat_map(|word| {
-            // A value may hold more of these signs.
+            // The value itself may contain `=`.
             let is_joined = word.starts_with("--");
             word.splitn(if is_joined { 2 } else { 1 }, '=')
         });
@@ -176,8 +175,8 @@ impl Environment {
         }
     }
 
-    /// The ids of the directories are left out. One that is made anew must have another, since what it had
-    /// promised as a voter is gone.
+    /// Sets the voters and ignores their directory IDs. A recreated directory must get a new ID, because it has lost
+    /// its votes and its log.
     fn add_initial_controllers(&mut self, controllers: &str) {
         let voter = |controller: &str| {
             let (voter, _directory_id) = controller.rsplit_once(':').unwrap_or((controller, ""));
@@ -189,8 +188,8 @@ impl Environment {
         }
     }
 
-    /// Where only the advertised listeners are given, the image listens on the same ports of
-    /// every address, unless the node is a controller only.
+    /// Derives `listeners` from `advertised.listeners`, as Kafka's image does: the same ports on the wildcard address.
+    /// This does not apply to controller-only nodes.
     fn derive_listeners(&mut self) {
         let controller_only =
             self.settings.get("process.roles").is_some_and(|roles| roles.value == "controller");
@@ -206,7 +205,7 @@ impl Environment {
     }
 }
 
-/// `NAME://host:port` with the host replaced by the address that means all.
+/// Replaces the host in `NAME://host:port` with the wildcard address.
 fn any_host(endpoint: &str) -> String {
     let parts = endpoint.split_once("://").zip(endpoint.rsplit_once(':'));
     match parts {

@@ -1,5 +1,5 @@
-//! Why a configuration is refused: one sentence that names the place, the key, the value and what
-//! is allowed. Such an error ends the process with exit code 1.
+//! Config errors. Each message names the origin, the key, the value and the allowed values. A config error ends the
+//! process with exit code 1.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,6 +8,7 @@ use super::properties::MalformedEscape;
 use super::settings::{Origin, Setting, shown};
 use super::value::InvalidValue;
 
+/// The reason why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("cannot read {}: {source}", path.display())]
@@ -20,12 +21,12 @@ pub enum ConfigError {
     Override { given: String },
     #[error("{at}{name}={shown} is not valid: expected {allowed}")]
     Value { at: Place, name: String, shown: String, allowed: String },
-    /// Settings that contradict each other, or that this release cannot honour.
+    /// Configs that conflict with each other or that this release does not support.
     #[error("{at}{sentence}")]
     Refused { at: Place, sentence: String },
 }
 
-/// The start of a sentence about a setting: "server.properties:12: ", or nothing.
+/// The prefix of an error message that locates a config, such as `server.properties:12: `. Empty if there is no origin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place(Option<Origin>);
 
@@ -50,7 +51,7 @@ impl ConfigError {
         Self::Value { at: setting.into(), name: name.to_owned(), shown, allowed }
     }
 
-    /// `name=value` and why it cannot be.
+    /// Creates an error with the message `name=value: reason`.
     pub(super) fn refused(name: &str, setting: Option<&Setting>, why: impl fmt::Display) -> Self {
         let value = setting.map_or(String::new(), |setting| shown(name, &setting.value));
         Self::Refused { at: setting.into(), sentence: format!("{name}={value}: {why}") }

@@ -1,6 +1,6 @@
-//! The users that the settings give to the cluster: where nobody can log in without a credential, nobody could
-//! make the first one either. They are written as for `kafka-storage.sh format --add-scram`, and count as long as
-//! the cluster has never heard of them.
+//! Bootstrap SCRAM users from `barnabas.add.scram`. If every listener requires authentication, no client could create
+//! the first user. The syntax is that of `kafka-storage.sh format --add-scram`. A user is created only if it has never
+//! existed.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,14 +11,14 @@ use broker_common::salt;
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use controller::image::security::ScramCredential;
 
-/// What to write instead of something else.
+/// The error message that shows the expected syntax.
 const FORM: &str = "expected users of the form SCRAM-SHA-512=[name=admin,password=...]";
 
-/// What the cluster takes. A user gets the fewest unless he asks for more.
+/// The allowed iteration counts. The default is the minimum.
 const ITERATIONS: RangeInclusive<u32> =
     ScramMechanism::ITERATIONS_MIN..=ScramMechanism::ITERATIONS_MAX;
 
-/// One `SCRAM-SHA-256=[name=alice,password=secret]`.
+/// One bootstrap user, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FirstUser {
     name: String,
@@ -34,10 +34,10 @@ enum Secret {
     Salted(Vec<u8>),
 }
 
-/// Reads any number of users, with commas or blanks between them.
+/// Parses a list of users, separated by commas, semicolons or whitespace.
 ///
 /// # Errors
-/// What is wrong, without any secret.
+/// The text is malformed. The message never contains a secret.
 pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
     let is_between = |c: char| c == ',' || c == ';' || c.is_whitespace();
     let mut users = Vec::new();
@@ -47,7 +47,7 @@ pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
         let mechanism = ScramMechanism::from_name(name).ok_or(FORM)?;
         let settings =
             after.strip_prefix('[').ok_or_else(|| format!("expected [ after {name}="))?;
-        // A password may hold brackets: the end is where another user begins, or nothing.
+        // A password may contain brackets, so a `]` ends the entry only before another user or the end of the text.
         let mut ends = settings.match_indices(']').map(|(at, _)| settings.split_at(at));
         let (settings, next) = ends
             .find_map(|(settings, next)| {
@@ -90,7 +90,7 @@ impl FirstUser {
                         )
                     })?;
                 }
-                // What it is may be the rest of a password that holds a comma.
+                // The message omits the key, which may be the rest of a password that contains a comma.
                 _ => {
                     return Err(
                         "only name, password, salt, iterations and saltedpassword are allowed; a \
@@ -114,15 +114,17 @@ impl FirstUser {
         Ok(Self { name, mechanism, iterations, salt, secret })
     }
 
+    /// Returns the username.
     pub fn name(&self) -> &str {
         &self.name
     }
 
+    /// Returns the SCRAM mechanism.
     pub fn mechanism(&self) -> ScramMechanism {
         self.mechanism
     }
 
-    /// What the cluster keeps of the user, with a salt of its own unless one was given.
+    /// Returns the credential to store, with a random salt unless one was configured.
     pub fn credential(&self) -> ScramCredential {
         let salt = self.salt.clone().unwrap_or_else(|| salt::random().into_bytes());
         let keys = self.keys(salt, self.iterations);
@@ -136,7 +138,7 @@ impl FirstUser {
         }
     }
 
-    /// Whether the cluster knows him by the same password.
+    /// Returns whether a stored credential has this user's password.
     pub fn has_password_of(&self, known: &ScramCredential) -> bool {
         let iterations = u32::try_from(known.iterations).ok().and_then(NonZeroU32::new);
         iterations.is_some_and(|iterations| {
@@ -165,7 +167,7 @@ impl Secret {
     }
 }
 
-/// Passwords stay out of logs.
+/// Omits the password, to keep it out of logs.
 impl fmt::Debug for FirstUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}=[name={}]", self.mechanism.name(), self.name)

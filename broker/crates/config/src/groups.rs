@@ -1,17 +1,19 @@
 //! The broker configs of consumer groups (KIP-848), share groups (KIP-932) and streams groups (KIP-1071).
 
+/// A server-side assignor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
     Uniform,
     Range,
-    /// Of share groups.
+    /// The assignor of share groups.
     Simple,
 }
 
 impl Assignor {
+    /// All assignors.
     pub const ALL: [Self; 3] = [Self::Uniform, Self::Range, Self::Simple];
 
-    /// As clients and `group.consumer.assignors` call it.
+    /// Returns the name used by clients and in `group.consumer.assignors`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -21,7 +23,7 @@ impl Assignor {
     }
 }
 
-/// How long groups of a newer protocol keep an assignment at least (KIP-1263), with the bounds for what one of them has.
+/// The minimum time between two assignments of a group (KIP-1263), and the bounds for per-group overrides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AssignmentInterval {
     pub ms: i32,
@@ -35,7 +37,7 @@ impl Default for AssignmentInterval {
     }
 }
 
-/// What is configured for groups of the newer consumer protocol: `group.consumer.*`.
+/// The `group.consumer.*` configs of consumer groups (KIP-848).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerConfig {
     pub session_timeout_ms: i32,
@@ -46,7 +48,7 @@ pub struct ConsumerConfig {
     pub heartbeat_ms_max: i32,
     pub assignment: AssignmentInterval,
     pub max_size: usize,
-    /// Those that members may ask for; the first one is that of groups which ask for none.
+    /// The assignors that members may select. The first is the default.
     pub assignors: Vec<Assignor>,
     pub migration: MigrationPolicy,
 }
@@ -74,7 +76,7 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// `group.consumer.migration.policy`: which way groups may go while they have members.
+/// `group.consumer.migration.policy`: the allowed conversions between non-empty classic and consumer groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MigrationPolicy {
     Disabled,
@@ -84,7 +86,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// By Kafka's names, in any case; what is no name has been refused before.
+    /// Parses a policy name, ignoring case. Config validation has already rejected unknown names.
     pub fn from_name(name: &str) -> Self {
         match name.to_ascii_lowercase().as_str() {
             "disabled" => Self::Disabled,
@@ -103,7 +105,7 @@ impl MigrationPolicy {
     }
 }
 
-/// The broker's settings, `group.streams.*`; `Default` is Kafka's.
+/// The broker's `group.streams.*` configs. `Default` gives Kafka's defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsConfig {
     pub session_timeout_ms: i32,
@@ -140,7 +142,7 @@ impl Default for StreamsConfig {
     }
 }
 
-/// What is configured for members of share groups: `group.share.*`.
+/// The `group.share.*` configs for share group membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareMembersConfig {
     pub session_timeout_ms: i32,

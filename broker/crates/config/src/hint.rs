@@ -1,7 +1,7 @@
-//! Did-you-mean: the known name nearest to a mistyped one.
+//! Suggests the closest known name for a mistyped one.
 
-/// The candidate nearest to `typed`, if one is near enough to be what was meant: at most one
-/// edit in every four letters, so that unrelated names are never suggested.
+/// Returns the candidate closest to `typed`. At most one edit per four characters (and four in total) is allowed, so
+/// that unrelated names are not suggested.
 pub fn nearest<'a>(typed: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let limit = typed.chars().count().div_ceil(4).min(4);
     candidates
@@ -12,8 +12,8 @@ pub fn nearest<'a>(typed: &str, candidates: impl Iterator<Item = &'a str>) -> Op
         .map(|(_, candidate)| candidate)
 }
 
-/// Insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`
-/// (optimal string alignment).
+/// Returns the optimal string alignment distance: the number of insertions, deletions, substitutions and adjacent
+/// transpositions that turn `a` into `b`.
 fn edit_distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut before = vec![0; b.len() + 1];

@@ -1,8 +1,8 @@
-//! JAAS settings, in which Kafka keeps the names and passwords of SASL: `sasl.jaas.config`, and the sections of a
-//! file that `java.security.auth.login.config` names.
+//! Parser for JAAS configs, which hold the SASL usernames and passwords: `sasl.jaas.config`, and the sections of the
+//! file that `java.security.auth.login.config` points to.
 //!
-//! They are read as Kafka 4.4 reads them, and refused where it refuses them. Of the login modules only the names
-//! and the options count here.
+//! The parser accepts and rejects the same input as Kafka 4.4. Only the class names and options of login modules are
+//! used.
 
 mod tokens;
 
@@ -13,7 +13,7 @@ use broker_common::sasl_mechanism::SaslMechanism;
 
 use self::tokens::{Token, Tokens};
 
-/// What one property, or one section of a file, says.
+/// The login modules of one `sasl.jaas.config` value or one section of a JAAS file.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct LoginModules(Vec<LoginModule>);
 
@@ -25,14 +25,14 @@ struct LoginModule {
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
-/// Whoever can set these to run has the broker run what he wants (CVE-2025-27819). Here they are nothing, and
-/// refused as in Kafka.
+/// Login modules that allow remote code execution in Kafka (CVE-2025-27819). They have no effect here, but are rejected
+/// as in Kafka.
 const FORBIDDEN: [&str; 2] = [
     "com.sun.security.auth.module.JndiLoginModule",
     "com.sun.security.auth.module.LdapLoginModule",
 ];
 
-/// Why JAAS settings cannot be read. What is shown of it is never part of a value.
+/// A JAAS parse error. The message never contains any part of an option value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     #[error("no login module is specified")]
@@ -56,7 +56,7 @@ pub enum JaasError {
     NoValue(String),
     #[error("the terminating semicolon is missing")]
     NoSemicolon,
-    /// Of a file.
+    /// A JAAS file has a malformed section.
     #[error("expected a section of the form KafkaServer {{ ... }};")]
     NoSection,
     #[error("duplicate section {0}")]
@@ -64,10 +64,10 @@ pub enum JaasError {
 }
 
 impl LoginModules {
-    /// Reads `CLASS FLAG NAME=VALUE ...;`, as it stands in a property.
+    /// Parses a `sasl.jaas.config` value of the form `CLASS FLAG NAME=VALUE ...;`.
     ///
     /// # Errors
-    /// Where Kafka refuses it too.
+    /// The text is malformed, or it does not contain exactly one allowed login module.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens::of_property(text);
         let mut modules = Vec::new();
@@ -84,10 +84,10 @@ impl LoginModules {
         }
     }
 
-    /// Reads a whole file: sections by name.
+    /// Parses a JAAS file and returns its sections by name.
     ///
     /// # Errors
-    /// The first place that is no section.
+    /// The first malformed or duplicate section.
     pub fn parse_file(text: &str) -> Result<BTreeMap<String, Self>, JaasError> {
         let mut tokens = Tokens::of_file(text);
         let mut sections = BTreeMap::new();
@@ -112,20 +112,20 @@ impl LoginModules {
         }
     }
 
-    /// The password of a user whom PLAIN lets in.
+    /// Returns the SASL/PLAIN password of `user`.
     pub fn plain_password(&self, user: &str) -> Option<&str> {
         let mut modules = self.0.iter().filter(|module| module.class == PLAIN_MODULE);
         let option = format!("user_{user}");
         modules.find_map(|module| module.options.get(&option)).map(String::as_str)
     }
 
-    /// Those whom PLAIN lets in.
+    /// Returns the names of the SASL/PLAIN users.
     pub fn plain_users(&self) -> impl Iterator<Item = &str> {
         let modules = self.0.iter().filter(|module| module.class == PLAIN_MODULE);
         modules.flat_map(|module| module.options.keys()).filter_map(|key| key.strip_prefix("user_"))
     }
 
-    /// The names of all options.
+    /// Returns the names of all options.
     pub fn option_names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flat_map(|module| module.options.keys()).map(String::as_str)
     }
@@ -136,17 +136,18 @@ impl LoginModules {
         values.any(|value| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')))
     }
 
-    /// An option of the first module that has it.
+    /// Returns an option from the first module that has it.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.0.iter().find_map(|module| module.options.get(name)).map(String::as_str)
     }
 
-    /// Those modules whose class ends with this name: a file has them for several mechanisms.
+    /// Returns the modules with the simple class name `class`. A section can hold modules for several mechanisms.
     pub fn only(&self, class: &str) -> Self {
         let is_wanted = |module: &&LoginModule| module.class.rsplit('.').next() == Some(class);
         Self(self.0.iter().filter(is_wanted).cloned().collect())
     }
 
+    /// Returns whether there are no login modules.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -158,7 +159,7 @@ fn expect(sign: char, tokens: &mut Tokens<'_>) -> Result<(), JaasError> {
 
 const FLAGS: [&str; 4] = ["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"];
 
-/// One module, of which `first` has been read, with the semicolon behind it.
+/// Parses one module, including its terminating semicolon. `first` is its first token.
 fn module(first: Token, tokens: &mut Tokens<'_>) -> Result<LoginModule, JaasError> {
     let class = text_of(first).unwrap_or_default();
     let flag = match tokens.next() {
@@ -200,7 +201,7 @@ fn text_of(token: Token) -> Option<String> {
     }
 }
 
-/// Passwords stay out of logs.
+/// Omits the options, to keep passwords out of logs.
 impl fmt::Debug for LoginModules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.iter().map(|module| &module.class)).finish()
@@ -210,12 +211,12 @@ impl fmt::Debug for LoginModules {
 #[cfg(test)]
 mod tests;
 
-/// The file that `java.security.auth.login.config` names.
+/// The sections of the JAAS file that `java.security.auth.login.config` points to.
 #[derive(Debug, Clone, Default)]
 pub(super) struct JaasFile(pub(super) BTreeMap<String, LoginModules>);
 
 impl JaasFile {
-    /// What it says for a listener: its own section, or that of all.
+    /// Returns the mechanism's modules from the listener's section, or else from the `KafkaServer` section.
     pub(super) fn section(&self, listener: &str, mechanism: SaslMechanism) -> Option<LoginModules> {
         let own = format!("{}.KafkaServer", listener.to_lowercase());
         let section = self.0.get(&own).or_else(|| self.0.get("KafkaServer"))?;

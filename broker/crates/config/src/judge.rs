@@ -1,18 +1,18 @@
-//! Everything that is wrong with a configuration at once. A start stops at the first mistake; who mends a file wants
-//! to know them all.
+//! Reports all errors in a configuration at once. Startup stops at the first error, which is tedious when fixing a
+//! file.
 
 use super::settings::{Setting, Settings};
 use super::{BrokerConfig, ConfigError, Sources, check};
 
-/// What a start with these settings would say.
+/// The errors and warnings that startup would produce for a configuration.
 #[derive(Debug, Default)]
 pub struct Judgement {
-    /// There are some: it would not start.
+    /// The broker would not start unless this is empty.
     pub errors: Vec<ConfigError>,
     pub warnings: Vec<String>,
 }
 
-/// Judges settings, without starting anything.
+/// Validates a configuration without starting the broker.
 pub fn judge(sources: &Sources) -> Judgement {
     let merged = match sources.merge() {
         Ok(merged) => merged,
@@ -20,7 +20,7 @@ pub fn judge(sources: &Sources) -> Judgement {
     };
     let alone = |(name, setting): (&String, &Setting)| {
         let alone = Settings::from([(name.clone(), setting.clone())]);
-        // What it warns of comes again when all are looked at.
+        // Discard the warnings, because the full load below repeats them.
         check::settings(&alone, &mut Vec::new()).err()
     };
     let errors: Vec<ConfigError> = merged.settings.iter().filter_map(alone).collect();

@@ -1,10 +1,8 @@
-//! Configuration: Kafka's property names in, one typed, cross-checked, immutable [`BrokerConfig`]
-//! out.
+//! Broker configuration: turns Kafka's properties into one typed, validated, immutable [`BrokerConfig`].
 //!
-//! `settings` and `load` hold what was given and where; `table` knows every key; `check` judges the
-//! settings one by one; [`BrokerConfig`] is what the rest of the program reads. A dynamic change
-//! builds a new [`BrokerConfig`] from the same settings with the dynamic ones laid over them
-//! ([`LiveConfig`]); none is ever changed in place.
+//! `settings` and `load` hold the given values and their origins, `table` defines every key, and `check` validates the
+//! values. The rest of the broker reads only [`BrokerConfig`]. It is never modified in place: a dynamic change builds a
+//! new one from the static configs with the dynamic ones on top ([`LiveConfig`]).
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod advice;
@@ -66,17 +64,17 @@ use reader::Reader;
 use settings::Layers;
 use storage::CleanerConfig;
 
-/// Everything that can be configured, of the type it is used as. Times are milliseconds and sizes
-/// bytes unless a name says otherwise. Fields keep Kafka's names.
+/// The complete typed configuration of a node. Fields keep Kafka's names. Times are in milliseconds and sizes in bytes,
+/// unless the name has another unit.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
     pub node_id: i32,
     pub roles: ProcessRoles,
     pub rack: Option<String>,
-    /// The cluster id to format empty directories with, if one was given.
+    /// The cluster ID to format empty directories with, if one was given.
     pub cluster_id: Option<String>,
     pub listeners: Listeners,
-    /// None: everybody may do everything.
+    /// `None` if no authorizer is configured, which allows all operations.
     pub authorizer: Option<Exceptions>,
     pub network: NetworkConfig,
     pub connections: ConnectionLimits,
@@ -86,7 +84,7 @@ pub struct BrokerConfig {
     pub storage: StorageConfig,
     pub topics: TopicDefaults,
     pub metadata_limits: MetadataLimits,
-    /// The settings of the logs of a topic that sets nothing; see [`BrokerConfig::log_config`].
+    /// The log config of a topic without overrides. See [`BrokerConfig::log_config`].
     pub log: storage::LogConfig,
     pub groups: GroupConfig,
     pub group_protocols: GroupProtocols,
@@ -105,7 +103,7 @@ pub struct BrokerConfig {
     layers: Layers,
 }
 
-/// What a node is (`process.roles`).
+/// The roles of a node (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProcessRoles {
     Broker,
@@ -114,73 +112,74 @@ pub enum ProcessRoles {
 }
 
 impl ProcessRoles {
-    /// Whether it keeps logs and serves clients.
+    /// Returns whether the node hosts partitions and serves clients.
     pub fn is_broker(self) -> bool {
         matches!(self, Self::Broker | Self::Both)
     }
 
-    /// Whether it takes part in the metadata quorum.
+    /// Returns whether the node is part of the metadata quorum.
     pub fn is_controller(self) -> bool {
         matches!(self, Self::Controller | Self::Both)
     }
 }
 
-/// Sockets and requests.
+/// Socket and request limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetworkConfig {
-    /// None leaves the system's default, as -1 does in Kafka.
+    /// `None` uses the OS default, like -1 in Kafka.
     pub socket_send_buffer_bytes: Option<usize>,
     pub socket_receive_buffer_bytes: Option<usize>,
-    /// The largest request that is read; a longer one closes its connection.
+    /// The maximum request size. A larger request closes its connection.
     pub socket_request_max_bytes: usize,
     pub socket_listen_backlog_size: i32,
-    /// Most bytes of all requests that are being handled; None: a share of the memory there is.
+    /// The maximum total size of the requests in progress. `None` uses a fraction of the available memory.
     pub queued_max_request_bytes: Option<u64>,
-    /// Most topic partitions one DescribeTopicPartitions answer lists.
+    /// The maximum number of partitions in one DescribeTopicPartitions response.
     pub max_request_partition_size_limit: usize,
 }
 
-/// How many connections there may be and how long they may idle.
+/// Limits on the number of connections and their idle time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConnectionLimits {
-    /// None: idle connections are never closed.
+    /// `None` if idle connections are never closed.
     pub connections_max_idle_ms: Option<u64>,
     pub max_connections: usize,
     pub max_connections_per_ip: usize,
-    /// Address or host name -> its own limit.
+    /// The limits for individual IP addresses or host names.
     pub max_connections_per_ip_overrides: Vec<(String, usize)>,
     pub rates: ConnectionRateConfig,
 }
 
-/// How many connections there may be a second (`max.connection.creation.rate`).
+/// Limits on new connections per second (`max.connection.creation.rate`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConnectionRateConfig {
-    /// To all listeners together, but for the exempt one.
+    /// The limit for all listeners together, except the exempt one.
     pub of_broker: f64,
     pub by_listener: BTreeMap<String, f64>,
-    /// The brokers' own listener, if there are others: clients must not keep brokers out.
+    /// The inter-broker listener, if there are others. It is exempt so that clients cannot lock out brokers.
     pub exempt: Option<String>,
 }
 
-/// Over how long the use of the broker is measured.
+/// The sample windows of quotas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaConfig {
-    /// By clients: bytes, processor time, connections.
+    /// The windows of the bandwidth, request time and connection rate quotas.
     pub clients: Windows,
-    /// Of the controller: topics and partitions made and deleted.
+    /// The windows of the controller mutation quota.
     pub mutations: Windows,
 }
 
+/// Limits on fetch responses and fetch sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchConfig {
     pub fetch_max_bytes: usize,
-    /// Most incremental fetch sessions that are kept (KIP-227).
+    /// The maximum number of cached incremental fetch sessions (KIP-227).
     pub max_incremental_fetch_session_cache_slots: usize,
     /// `barnabas.session.cache.max.bytes`: applies separately to fetch sessions, share sessions and share partitions.
     pub session_cache_max_bytes: usize,
 }
 
-/// How followers fetch, and when they count as lagging.
+/// The configuration of replica fetchers and of ISR lag detection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicationConfig {
     pub replica_lag_time_max_ms: i64,
@@ -188,30 +187,30 @@ pub struct ReplicationConfig {
     pub is_lag_time_configured: bool,
     pub replica_fetch_wait_max_ms: i32,
     pub replica_fetch_min_bytes: i32,
-    /// Of one partition.
+    /// The limit per partition.
     pub replica_fetch_max_bytes: i32,
-    /// Of one answer.
+    /// The limit per response.
     pub replica_fetch_response_max_bytes: i32,
     pub replica_fetch_backoff_ms: u64,
     pub replica_socket_timeout_ms: u64,
-    /// Connections to each leader.
+    /// The number of connections to each leader.
     pub num_replica_fetchers: u64,
     pub replica_high_watermark_checkpoint_interval_ms: u64,
     pub replica_selector: ReplicaSelector,
-    /// In bytes a second, for replicas that are not in sync; None: no limit.
+    /// In bytes per second, for replicas that are not in sync. `None` means unlimited.
     pub leader_throttled_rate: Option<u64>,
     pub follower_throttled_rate: Option<u64>,
 }
 
-/// From which replica consumers are told to read (KIP-392).
+/// Selects the replica that consumers fetch from (KIP-392).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaSelector {
     Leader,
-    /// One in the consumer's own rack.
+    /// A replica in the consumer's rack.
     RackAware,
 }
 
-/// Where the logs lie and how they are looked after.
+/// The log directories and their background tasks.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StorageConfig {
     pub log_dirs: Vec<PathBuf>,
@@ -219,37 +218,37 @@ pub struct StorageConfig {
     pub log_retention_check_interval_ms: u64,
     pub log_flush_offset_checkpoint_interval_ms: u64,
     pub log_flush_start_offset_checkpoint_interval_ms: u64,
-    /// None: never.
+    /// `None` disables the scrub.
     pub scrub_interval_ms: Option<u64>,
     pub scrub_bytes_per_second: u64,
     pub cleaner: CleanerConfig,
 }
 
-/// How topics are created when the request does not say.
+/// Defaults and policies for topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDefaults {
     pub num_partitions: i32,
-    /// Never more than the cluster has brokers.
+    /// Capped at the number of brokers in the cluster.
     pub default_replication_factor: i16,
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
     pub leader_balance: LeaderBalance,
 }
 
-/// The classic group protocol.
+/// The configuration of the group coordinator. The `group_*` fields apply to the classic protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
     pub group_initial_rebalance_delay_ms: i64,
     pub group_min_session_timeout_ms: i64,
     pub group_max_session_timeout_ms: i64,
     pub group_max_size: usize,
-    /// Of the newer consumer protocol.
+    /// The configuration of consumer groups (KIP-848).
     pub consumer: groups::ConsumerConfig,
-    /// Of Kafka Streams.
+    /// The configuration of streams groups (KIP-1071).
     pub streams: groups::StreamsConfig,
 }
 
-/// Committed offsets and the topic that holds them.
+/// The configuration of committed offsets and `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetsConfig {
     pub offset_metadata_max_bytes: usize,
@@ -257,19 +256,19 @@ pub struct OffsetsConfig {
     pub offsets_retention_ms: i64,
     pub offsets_retention_check_interval_ms: i64,
     pub offsets_topic_num_partitions: i32,
-    /// Never more than the cluster has brokers.
+    /// Capped at the number of brokers in the cluster.
     pub offsets_topic_replication_factor: i16,
     pub offsets_topic_segment_bytes: i32,
 }
 
-/// Idempotent producers.
+/// The expiration of idempotent producer state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerConfig {
     pub producer_id_expiration_ms: i64,
     pub producer_id_expiration_check_interval_ms: i64,
 }
 
-/// Transactions and the topic that holds their state.
+/// The configuration of transactions and `__transaction_state`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionsConfig {
     pub transaction_max_timeout_ms: i32,
@@ -281,13 +280,13 @@ pub struct TransactionsConfig {
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
     pub remove_expired_cleanup_interval_ms: i64,
     pub state_log_num_partitions: i32,
-    /// Never more than the cluster has brokers.
+    /// Capped at the number of brokers in the cluster.
     pub state_log_replication_factor: i16,
     pub state_log_min_isr: i32,
     pub state_log_segment_bytes: i32,
 }
 
-/// Share groups and the topic that holds their state.
+/// The configuration of share groups and `__share_group_state`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareConfig {
     /// `group.share.max.share.sessions`
@@ -298,20 +297,20 @@ pub struct ShareConfig {
     /// `errors.deadletterqueue.auto.create.topics.enable`
     pub creates_dead_letter_topics: bool,
     pub state_topic_num_partitions: i32,
-    /// Never more than the cluster has brokers.
+    /// Capped at the number of brokers in the cluster.
     pub state_topic_replication_factor: i16,
     pub state_topic_min_isr: i32,
     pub state_topic_segment_bytes: i32,
 }
 
-/// The metadata quorum.
+/// The configuration of the metadata quorum and of broker sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerConfig {
-    /// All nodes of the quorum; empty where this one is alone.
+    /// The configured controllers. Empty on a standalone node.
     pub quorum: Vec<ListedNode>,
-    /// The directory under which the metadata lies.
+    /// The directory that contains the metadata log.
     pub metadata_log_dir: PathBuf,
-    /// None: the controller's own default, which keeps a start short.
+    /// `None` uses the controller's own default, which keeps startup fast.
     pub metadata_log_max_record_bytes_between_snapshots: Option<u64>,
     pub broker_heartbeat_interval_ms: u64,
     pub broker_session_timeout_ms: i64,
@@ -319,65 +318,65 @@ pub struct ControllerConfig {
     pub controlled_shutdown: bool,
     /// `barnabas.shutdown.redirect.ms`
     pub shutdown_redirect_ms: u64,
-    /// Whom the cluster gets if it has never heard of them.
+    /// The users to create if the cluster has never had them.
     pub first_users: Vec<FirstUser>,
 }
 
-/// What an acks=all answer promises (`barnabas.durability`).
+/// The guarantee of an `acks=all` response (`barnabas.durability`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Survives the loss of power of any one machine.
+    /// The records survive a power failure of any one machine.
     PowerLoss,
-    /// In the page cache of every in-sync replica, as Kafka has it.
+    /// The records are in the page cache of every in-sync replica, as in Kafka.
     Kafka,
 }
 
-/// How far compressed batches are validated (`barnabas.validate.compressed`).
+/// How thoroughly compressed batches are validated (`barnabas.validate.compressed`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValidateCompressed {
     Full,
     Header,
 }
 
-/// Logging, and what clients tell of themselves.
+/// The configuration of logging and client telemetry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObserveConfig {
-    /// Largest metrics message that a client may push.
+    /// The maximum size of a metrics payload that a client may push.
     pub telemetry_max_bytes: usize,
     /// Directives of tracing's `EnvFilter`: `info`, or `info,broker::group=debug`.
     pub log_level: String,
     pub log_format: LogFormat,
 }
 
-/// `barnabas.http.*`: metrics and the page.
+/// `barnabas.http.*`: the metrics endpoint and the web console.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpConfig {
-    /// Empty for nowhere.
+    /// Empty if HTTP is disabled.
     pub listeners: Vec<Endpoint>,
-    /// Somebody has named the listeners: the node does not start without them.
+    /// Whether the listeners were configured explicitly. If so, startup fails when they cannot be bound.
     pub is_asked_for: bool,
-    /// Further names by which browsers reach this node.
+    /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
-    /// Whoever sees the page may change things by it, also without a login.
+    /// Whether console users may make changes, even without authentication.
     pub takes_changes: bool,
-    /// The address of a schema registry; it may hold a password.
+    /// The URL of a schema registry. It may contain a password.
     pub registry: Option<secret::Secret>,
 }
 
-/// A configuration and what to say about it once logging is up.
+/// A loaded configuration and the messages to log once logging is initialized.
 #[derive(Debug)]
 pub struct Loaded {
     pub config: BrokerConfig,
-    /// For the log at level info.
+    /// Messages to log at info level.
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
 }
 
 impl BrokerConfig {
-    /// Reads, merges and checks everything that `sources` name.
+    /// Reads, merges and validates the configuration from `sources`.
     ///
     /// # Errors
-    /// The first setting that cannot be honoured, in one sentence.
+    /// [`ConfigError`] for the first config that is invalid or unsupported.
     pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         let load::Merged { mut settings, cluster_id, notes, mut warnings } = sources.merge()?;
         check::settings(&settings, &mut warnings)?;
@@ -395,27 +394,27 @@ impl BrokerConfig {
         Ok(Loaded { config, notes, warnings })
     }
 
-    /// The settings this configuration was made from, and where they were given.
+    /// Returns the raw configs that this configuration was built from, with their origins.
     pub fn layers(&self) -> &Layers {
         &self.layers
     }
 
-    /// What `ssl.*` says for one listener, which need not be one of this node: it speaks to others by theirs.
+    /// Returns the `ssl.*` configs of a listener. It may be a listener of other nodes that this node connects to.
     ///
     /// # Errors
-    /// Keys that contradict each other.
+    /// [`ConfigError`] if the configs contradict each other.
     pub fn tls(&self, listener: &str) -> Result<tls::TlsConfig, ConfigError> {
         tls::TlsConfig::of(&self.layers, listener, self.listeners.protocol(listener))
     }
 
-    /// The hosts to which clients or other nodes are sent for a listener of this node.
+    /// Returns the host names that clients or other nodes use to reach a listener of this node.
     pub fn hosts_of(&self, listener: &str) -> Vec<&str> {
         let Listeners { advertised, controller, advertised_controller, .. } = &self.listeners;
         if controller.first().is_none_or(|first| first.name != listener) {
             let own = advertised.iter().filter(|endpoint| endpoint.name == listener);
             return own.map(|endpoint| &*endpoint.host).collect();
         }
-        // The list of voters is what the others go by.
+        // Other nodes use the address in the voter list.
         let is_me = |node: &&ListedNode| node.node_id == Some(self.node_id);
         let listed = self.controller.quorum.iter().find(is_me).map(|node| &*node.address.host);
         let advertised = advertised_controller.iter().map(|endpoint| &*endpoint.host);
@@ -483,7 +482,7 @@ impl BrokerConfig {
     }
 }
 
-/// This machine's name, which is advertised for listeners without a host.
+/// Returns the machine's host name, which is advertised for listeners without a host.
 fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() { "localhost".to_owned() } else { name }

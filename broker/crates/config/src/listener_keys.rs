@@ -1,5 +1,5 @@
-//! The settings that count on one listener: `listener.name.LISTENER.MECHANISM.KEY` before
-//! `listener.name.LISTENER.KEY` before `KEY`. Whoever is refused hears the name under which the setting was given.
+//! Per-listener config lookup. `listener.name.LISTENER.MECHANISM.KEY` overrides `listener.name.LISTENER.KEY`, which
+//! overrides `KEY`. Errors use the name under which the config was set.
 
 use std::fmt::Display;
 
@@ -15,12 +15,12 @@ use super::value::{self, Value};
 pub(super) struct ListenerKeys<'a> {
     pub(super) layers: &'a Layers,
     pub(super) listener: &'a str,
-    /// `None`: settings of single mechanisms do not count.
+    /// `None` ignores mechanism-specific configs.
     pub(super) mechanism: Option<SaslMechanism>,
 }
 
 impl<'a> ListenerKeys<'a> {
-    /// Under what name a key counts here before any other.
+    /// Returns the most specific name of `key` for this listener.
     pub(super) fn own_name(&self, key: &str) -> String {
         let listener = self.listener.to_lowercase();
         match self.mechanism {
@@ -31,7 +31,7 @@ impl<'a> ListenerKeys<'a> {
         }
     }
 
-    /// The setting that counts, and its name.
+    /// Returns the effective config and the name under which it was set.
     pub(super) fn given(&self, key: &str) -> Option<(String, &'a Setting)> {
         let own = self.own_name(key);
         match self.layers.given(&own) {
@@ -40,7 +40,7 @@ impl<'a> ListenerKeys<'a> {
         }
     }
 
-    /// The name under which a key was given.
+    /// Returns the name under which `key` was set, or `key` itself if it is unset.
     pub(super) fn name_of(&self, key: &str) -> String {
         self.given(key).map_or(key.to_owned(), |(name, _)| name)
     }
@@ -50,7 +50,7 @@ impl<'a> ListenerKeys<'a> {
         ConfigError::refused(&self.name_of(key), setting, why)
     }
 
-    /// What was given, or the default.
+    /// Returns the configured value or the default.
     pub(super) fn value(&self, key: &str) -> Result<Option<Value>, ConfigError> {
         let Some(row) = table::find(Scope::Broker, key) else { return Ok(None) };
         let (name, setting) = self.given(key).unzip();
@@ -60,7 +60,7 @@ impl<'a> ListenerKeys<'a> {
         parsed.map_err(|invalid| ConfigError::value(name, setting, invalid))
     }
 
-    /// A text that is not empty.
+    /// Returns a string value, or `None` if it is empty.
     pub(super) fn text(&self, key: &str) -> Result<Option<String>, ConfigError> {
         match self.value(key)? {
             Some(Value::Text(text)) if !text.is_empty() => Ok(Some(text)),
@@ -68,7 +68,7 @@ impl<'a> ListenerKeys<'a> {
         }
     }
 
-    /// A secret that is not empty.
+    /// Returns a secret value, or `None` if it is empty.
     pub(super) fn secret(&self, key: &str) -> Result<Option<Secret>, ConfigError> {
         match self.value(key)? {
             Some(Value::Secret(text)) if !text.is_empty() => Ok(Some(Secret::new(text))),
@@ -87,7 +87,7 @@ impl<'a> ListenerKeys<'a> {
         Ok(self.value(key)? == Some(Value::Boolean(true)))
     }
 
-    /// A number; none and what is below it is 0.
+    /// Returns a numeric value, or 0 if it is unset or negative.
     pub(super) fn number(&self, key: &str) -> Result<u64, ConfigError> {
         match self.value(key)? {
             Some(Value::Number(number)) => Ok(u64::try_from(number).unwrap_or(0)),

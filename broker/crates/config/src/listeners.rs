@@ -1,4 +1,4 @@
-//! Listeners: where the broker binds, and what it tells clients to connect to.
+//! Listener configs: the endpoints that the broker binds and advertises, and their security protocols.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,17 +8,17 @@ use super::error::{ConfigError, Place};
 use super::settings::{Layers, Setting};
 use super::value::split_list;
 
-/// `NAME://host:port` of one of the listener keys. The name is upper case.
+/// One `NAME://host:port` entry of `listeners` or `advertised.listeners`. The name is uppercased.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     pub name: String,
-    /// Empty when none was given: bind to every address, advertise this machine's name.
+    /// If empty, the broker binds the wildcard address and advertises its hostname.
     pub host: String,
-    /// 0: any free port (for tests).
+    /// 0 selects any free port (for tests).
     pub port: u16,
 }
 
-/// How a listener speaks: Kafka's `SecurityProtocol`, with its numbers.
+/// Kafka's `SecurityProtocol`. The discriminants are the wire values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SecurityProtocol {
     #[default]
@@ -28,32 +28,32 @@ pub enum SecurityProtocol {
     SaslSsl = 3,
 }
 
-/// The listeners of one node, cross-checked.
+/// The validated listeners of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listeners {
     /// Listeners for clients and brokers.
     pub bound: Vec<Endpoint>,
-    /// What Metadata says, one for each listener that is advertised. Use
-    /// [`Listeners::advertised_as_bound`], which knows the ports that were picked.
+    /// The endpoints for Metadata responses. Prefer [`Listeners::advertised_as_bound`], which resolves port 0.
     pub advertised: Vec<Endpoint>,
-    /// Listeners of the metadata quorum: for other controllers, and for brokers that are none.
+    /// Controller listeners, used by other controllers and by broker-only nodes.
     pub controller: Vec<Endpoint>,
-    /// Where other nodes and operators reach the first of these.
+    /// The advertised endpoint of the first controller listener.
     pub advertised_controller: Option<Endpoint>,
-    /// The listener that brokers use among themselves. Who is only a controller may not know it: empty.
+    /// The name of the inter-broker listener. It may be empty on a controller-only node.
     pub inter_broker: String,
-    /// The first of `controller.listener.names`: how controllers are spoken to, also by a broker that
-    /// is none and has no such listener itself.
+    /// The first of `controller.listener.names`. It determines how this node connects to controllers, even if the node
+    /// is broker-only and has no such listener.
     pub to_controllers: Option<String>,
     protocols: BTreeMap<String, SecurityProtocol>,
 }
 
-/// The page's listeners with TLS, among those that have keys and certificates.
+/// The listener name under which the web console's HTTPS endpoints get their TLS configs.
 pub const HTTPS: &str = "HTTPS";
 
 impl SecurityProtocol {
     const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
+    /// Returns the name used in configs, such as `SASL_SSL`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -63,7 +63,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// The number that a registration carries.
+    /// Returns the wire value used in broker registrations.
     pub fn code(self) -> i16 {
         self as i16
     }
@@ -73,11 +73,12 @@ impl SecurityProtocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether whoever connects says who he is by SASL before anything else.
+    /// Whether clients must authenticate with SASL first.
     pub fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
+    /// Returns the protocol with this uppercase name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name() == name)
     }
@@ -90,14 +91,13 @@ impl fmt::Display for SecurityProtocol {
 }
 
 impl Listeners {
-    /// How the listener of this name speaks. Each of this node's own is in the map, and so are the
-    /// controllers'.
+    /// Returns the security protocol of a listener. All listeners of this node and all controller listeners have one.
     pub fn protocol(&self, listener: &str) -> SecurityProtocol {
         self.protocols.get(listener).copied().unwrap_or_default()
     }
 
-    /// The advertised endpoints, where port 0 is replaced by the port that `bound_port` says the
-    /// listener of that name got.
+    /// Returns the advertised endpoints, with port 0 replaced by the port that `bound_port` returns for the listener
+    /// name.
     pub fn advertised_as_bound(&self, bound_port: impl Fn(&str) -> Option<u16>) -> Vec<Endpoint> {
         let resolve = |endpoint: &Endpoint| {
             let port = match endpoint.port {
@@ -122,7 +122,10 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoint {
-    /// Parses `NAME://host:port`; the host may be missing or an IPv6 address in brackets.
+    /// Parses `NAME://host:port`. The host may be empty or an IPv6 address in brackets.
+    ///
+    /// # Errors
+    /// The text is malformed or the port is out of range.
     pub fn parse(text: &str) -> Result<Self, String> {
         let malformed = || format!("{text:?} is not a valid listener; expected NAME://host:port");
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
@@ -140,8 +143,8 @@ impl Endpoint {
     }
 }
 
-/// Builds the listeners from the listener keys. `host_name` is this machine's name, which is
-/// advertised for a listener without a host. `has_quorum`: there are other controllers.
+/// Builds the listeners from the config. `host_name` is advertised for listeners without a host. `has_quorum` is true
+/// if there are other controllers.
 pub(super) fn build(
     layers: &Layers,
     host_name: &str,
@@ -167,7 +170,7 @@ pub(super) fn build(
     let advertised_controller =
         advertised_controller(layers, &controller, &controller_names, host_name)?;
     let to_controllers = controller_names.first().cloned();
-    // As where people log in by SASL: a certificate of theirs is asked for only by a key of this very listener.
+    // As on SASL_SSL listeners, only the listener-prefixed `ssl.client.auth` enables client certificates.
     protocols.entry(HTTPS.to_owned()).or_insert(SecurityProtocol::SaslSsl);
     let of_quorum = Listeners {
         controller,
@@ -184,7 +187,7 @@ pub(super) fn build(
     Ok(Listeners { bound, advertised, inter_broker, ..of_quorum })
 }
 
-/// Each role has its listeners, and there are none for a role that the node does not have.
+/// Checks that the node has listeners for each of its roles and for no other role.
 fn go_with_roles(
     roles: ProcessRoles,
     has_quorum: bool,
@@ -220,7 +223,7 @@ fn endpoints(layers: &Layers, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
     parsed.map_err(|why| ConfigError::refused(key, setting, why))
 }
 
-/// Kafka wants every listener to have its own name and its own port.
+/// Checks that listener names and ports are unique, as Kafka requires.
 fn distinct(layers: &Layers, listeners: &[Endpoint]) -> Result<(), ConfigError> {
     for (at, endpoint) in listeners.iter().enumerate() {
         for earlier in &listeners[..at] {
@@ -240,12 +243,12 @@ fn distinct(layers: &Layers, listeners: &[Endpoint]) -> Result<(), ConfigError> 
     Ok(())
 }
 
-/// One port may serve IPv4 and IPv6 by two listeners.
+/// Returns whether one endpoint is IPv4 and the other IPv6, in which case they may share a port.
 fn v4_and_v6(a: &Endpoint, b: &Endpoint) -> bool {
     a.host.contains(':') != b.host.contains(':') && !a.host.is_empty() && !b.host.is_empty()
 }
 
-/// Listener name -> security protocol.
+/// Returns the security protocol of each listener name.
 fn protocol_map(
     layers: &Layers,
     controller_names: &[String],
@@ -274,8 +277,8 @@ fn protocol_map(
     })
 }
 
-/// Each protocol has a listener of its name. Those of controllers have PLAINTEXT, as in many files, unless
-/// another listener is secured: who secures one does not mean to leave the quorum open.
+/// Returns the default map, in which each protocol name maps to itself. Controller listeners default to PLAINTEXT only
+/// if no listener is secured, so that the quorum is not left open by accident.
 fn default_protocols(
     controller_names: &[String],
     listeners: &[Endpoint],
@@ -292,8 +295,8 @@ fn default_protocols(
     protocols
 }
 
-/// Names of the controller listeners; a listener called CONTROLLER is one even if the key is not
-/// set, as in the files of every Kafka example.
+/// Returns the names of the controller listeners. If the key is unset, a listener named CONTROLLER is used, as in
+/// Kafka's example configs.
 fn controller_names(layers: &Layers, listeners: &[Endpoint]) -> Vec<String> {
     match layers.given("controller.listener.names") {
         Some(setting) => split_list(&setting.value.to_uppercase()),
@@ -304,7 +307,7 @@ fn controller_names(layers: &Layers, listeners: &[Endpoint]) -> Vec<String> {
     }
 }
 
-/// Nobody guesses whether a listener of a name of its own encrypts. `key` is where it is named.
+/// Checks that a listener has a security protocol, which is never guessed. `key` is the config that names the listener.
 fn has_protocol(
     layers: &Layers,
     key: &str,
@@ -327,7 +330,7 @@ fn advertised(
     controller_names: &[String],
     host_name: &str,
 ) -> Result<Vec<Endpoint>, ConfigError> {
-    // Where nothing is said of them, what is said of `listeners` is to blame.
+    // If `advertised.listeners` is unset, it defaults to `listeners`, so errors name that key.
     let key = match layers.given("advertised.listeners") {
         Some(_) => "advertised.listeners",
         None => "listeners",
@@ -383,7 +386,7 @@ fn names_of(endpoints: &[Endpoint]) -> String {
     endpoints.iter().map(|endpoint| endpoint.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// What who is only a controller is told of the listener by which brokers reach each other.
+/// Returns the inter-broker listener name configured on a controller-only node, or an empty string.
 fn inter_broker_of_others(layers: &Layers) -> String {
     let keys = ["inter.broker.listener.name", "security.inter.broker.protocol"];
     let said = keys.into_iter().find_map(|key| layers.given(key));

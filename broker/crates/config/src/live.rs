@@ -1,4 +1,4 @@
-//! The configuration in force, which dynamic broker configs replace at run time.
+//! The current configuration, which dynamic broker configs update at runtime.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use super::settings::{Layers, Origin, Setting, Settings, broker_key};
 use super::table::{ConfigKey, UpdateMode};
 use super::{BrokerConfig, providers, value};
 
-/// Called with the old and the new configuration after a change, on the thread that made it.
+/// A callback that receives the old and the new configuration after a change, on the thread that applied it.
 pub type Subscriber = Box<dyn Fn(&BrokerConfig, &BrokerConfig) + Send + Sync>;
 
-/// The configuration in force. Reading is cheap and sees one consistent configuration.
+/// The current configuration. Reads are cheap and return a consistent snapshot.
 pub struct LiveConfig {
     current: ArcSwap<BrokerConfig>,
     subscribers: Mutex<Vec<Subscriber>>,
@@ -27,31 +27,32 @@ impl std::fmt::Debug for LiveConfig {
 }
 
 impl LiveConfig {
+    /// Creates a live configuration that starts as `config`.
     pub fn new(config: BrokerConfig) -> Self {
         Self { current: ArcSwap::from_pointee(config), subscribers: Mutex::default() }
     }
 
-    /// The configuration now. Keep the guard for one request at most.
+    /// Returns the current configuration. Hold the guard for at most one request.
     pub fn load(&self) -> Guard<Arc<BrokerConfig>> {
         self.current.load()
     }
 
-    /// Has `subscriber` called after every later change.
+    /// Registers a callback for all later changes.
     pub fn subscribe(&self, subscriber: Subscriber) {
         self.subscribers.lock().push(subscriber);
     }
 
-    /// Takes over the dynamic configs of the metadata: those of all brokers (the resource with the
-    /// empty name) and those of this one. What is not valid for this release is left out.
+    /// Applies the dynamic configs from the metadata: the cluster-wide defaults (empty resource name) and the
+    /// per-broker configs. Entries that are invalid in this release are skipped.
     ///
     /// # Errors
-    /// Settings that contradict each other; the configuration in force stays.
+    /// The configs conflict. The current configuration is left unchanged.
     pub fn apply<'a>(
         &self,
         all_brokers: impl IntoIterator<Item = (&'a str, &'a str)>,
         this_broker: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<(), ConfigError> {
-        // Changes come from one thread; the lock makes that no condition.
+        // Only one thread applies changes today, but the lock keeps this correct with several.
         let subscribers = self.subscribers.lock();
         let old = self.current.load_full();
         let new = old.with_dynamic(dynamic(all_brokers), dynamic(this_broker))?;
@@ -69,8 +70,8 @@ impl LiveConfig {
     }
 }
 
-/// The settings that can be in force dynamically. Unknown names are kept, as Kafka does: they may
-/// be a plug-in's.
+/// Returns the configs that can be applied dynamically. As in Kafka, unknown names are kept, because they may belong to
+/// a plugin.
 fn dynamic<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Settings {
     let may_apply = |name: &str, text: &str| match broker_key(name) {
         Some(key) => can_change(key) && value::parse(key, name, text).is_ok(),
@@ -96,8 +97,8 @@ fn is_literal(name: &str, text: &str) -> bool {
     !has_reference
 }
 
-/// Whether a key can change without a restart here. Kafka opens and closes listeners at run time;
-/// this release does not.
+/// Returns whether a config can change without a restart. Unlike Kafka, this release cannot add or remove listeners at
+/// runtime.
 pub(super) fn can_change(key: &ConfigKey) -> bool {
     key.update != UpdateMode::ReadOnly && !LISTENER_KEYS.contains(&key.name)
 }
@@ -105,7 +106,7 @@ pub(super) fn can_change(key: &ConfigKey) -> bool {
 pub(super) const LISTENER_KEYS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
 impl BrokerConfig {
-    /// This configuration with other dynamic settings.
+    /// Returns a copy of this configuration with the dynamic configs replaced.
     pub(super) fn with_dynamic(
         &self,
         dynamic_default: Settings,

@@ -1,4 +1,4 @@
-//! Putting the settings together: command line over environment over file over built-in ones.
+//! Merges the config sources. In order of precedence: command line, environment, file, built-in values.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -14,18 +14,18 @@ use super::providers;
 use super::secrets;
 use super::settings::{Origin, Setting, Settings};
 
-/// Where the configuration comes from.
+/// The sources of the static configuration.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     /// `server.properties`.
     pub file: Option<PathBuf>,
     /// `--override key=value`, in order.
     pub overrides: Vec<String>,
-    /// The environment, where it is to be read (`barnabas server` does, plain `barnabas` does not).
+    /// Environment variables. `barnabas server` passes them, and plain `barnabas` does not.
     pub environment: Vec<(String, String)>,
 }
 
-/// The merged settings, and what to tell the user once logging is up.
+/// The merged configs, with the messages to log once logging is initialized.
 #[derive(Debug, Default)]
 pub(super) struct Merged {
     pub settings: Settings,
@@ -34,15 +34,14 @@ pub(super) struct Merged {
     pub warnings: Vec<String>,
 }
 
-/// Values for one node that nobody configured. A file may still override each of them.
+/// Built-in values for an unconfigured single node. Any source can override them.
 const NODE: &[(&str, &str)] = &[("process.roles", "broker,controller"), ("node.id", "1")];
 
-/// What Kafka's image puts in its built-in file: without a file of their own, users want one node
-/// that works, on this machine.
+/// Defaults used without a config file, like those in Kafka's image: one working node on localhost.
 const ZERO_CONFIG: &[(&str, &str)] =
     &[("listeners", "PLAINTEXT://localhost:9092"), ("log.dirs", "./barnabas-data")];
 
-/// The rest of that file. It applies only if none of the [`CLUSTER_KEYS`] is set.
+/// More defaults used without a config file. They apply only if none of the [`CLUSTER_KEYS`] is set.
 const SINGLE_NODE: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
@@ -63,26 +62,26 @@ const CLUSTER_KEYS: [&str; 3] = [
     "controller.quorum.bootstrap.servers",
 ];
 
-/// What holds in the image instead: it can be reached through a published port, and its data is in
-/// the volume.
+/// Defaults in the Docker image, so that the broker is reachable through a published port and stores its data in the
+/// volume.
 const IMAGE: &[(&str, &str)] = &[
     ("advertised.listeners", "PLAINTEXT://localhost:9092"),
     ("listeners", "PLAINTEXT://:9092"),
     ("log.dirs", "/var/lib/barnabas/data"),
 ];
 
-/// Where the images of Apache and Confluent, and Bitnami's, have their volume, and the data in it. A file
-/// that was written for one of them does not say `log.dirs`, and wants its data in the volume.
+/// The volume and data paths of the Apache, Confluent and Bitnami images. Compose files written for these images omit
+/// `log.dirs` and expect the data in the volume.
 const VOLUMES: &[(&str, &str)] =
     &[("/var/lib/kafka/data", "/var/lib/kafka/data"), ("/bitnami/kafka", "/bitnami/kafka/data")];
 
-/// `log.dirs` in the image, if a volume is mounted where another image has its own.
+/// Returns the default `log.dirs` if a volume is mounted at the path that another Kafka image uses.
 fn log_dirs_of_another_image(is_mounted: impl Fn(&Path) -> bool) -> Option<&'static str> {
     let volume = VOLUMES.iter().find(|(volume, _)| is_mounted(Path::new(volume)));
     volume.map(|(_, log_dirs)| *log_dirs)
 }
 
-/// Whether another file system begins at this directory.
+/// Returns whether `directory` is a mount point.
 fn is_mounted(directory: &Path) -> bool {
     let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
     let parent = directory.parent().and_then(device);
@@ -95,7 +94,7 @@ impl Sources {
         refused.map(|()| merged)
     }
 
-    /// The form of log lines that is asked for, also where something else is refused.
+    /// Returns the configured log format, even if other parts of the configuration are invalid.
     pub fn log_format(&self) -> LogFormat {
         let (merged, _) = self.gather();
         match merged.settings.get("barnabas.log.format") {
@@ -104,7 +103,7 @@ impl Sources {
         }
     }
 
-    /// Everything that can be read, and the first thing that cannot.
+    /// Returns all configs that could be read, and the first error.
     fn gather(&self) -> (Merged, Result<(), ConfigError>) {
         let mut merged = Merged::default();
         let Environment { settings, cluster_id, notes, mounted } =
@@ -138,8 +137,7 @@ impl Sources {
     }
 }
 
-/// The text of a properties file, which is ISO-8859-1 for Kafka, whatever the editor thought: no byte
-/// is wrong in it. The mark that some editors put before UTF-8 is no part of the first key.
+/// Reads a properties file as ISO-8859-1, as Kafka does, so every byte is valid. A UTF-8 byte order mark is skipped.
 fn read(path: &Path) -> Result<String, ConfigError> {
     let bytes = std::fs::read(path)
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
@@ -150,7 +148,7 @@ fn read(path: &Path) -> Result<String, ConfigError> {
     Ok(text.iter().copied().map(char::from).collect())
 }
 
-/// Whether a value from an ISO-8859-1 text was meant as UTF-8.
+/// Returns whether a value that was decoded as ISO-8859-1 looks like UTF-8.
 fn meant_as_utf8(value: &str) -> bool {
     let bytes: Result<Vec<u8>, _> = value.chars().map(u8::try_from).collect();
     !value.is_ascii() && bytes.is_ok_and(|bytes| std::str::from_utf8(&bytes).is_ok())
@@ -207,13 +205,13 @@ impl Merged {
         }
     }
 
-    /// Adds what nobody has set.
+    /// Adds the built-in values of keys that are still unset.
     fn add_built_in(&mut self, built_in: &[(&str, &str)]) {
         for (key, value) in built_in {
             let also_sets_it = match *key {
                 "node.id" => "broker.id",
                 "log.dirs" => "log.dir",
-                // Who says where to listen gets what Kafka advertises for that.
+                // If `listeners` is set, derive the advertised listeners from it, as Kafka does.
                 "advertised.listeners" => "listeners",
                 key => key,
             };
@@ -225,7 +223,7 @@ impl Merged {
     }
 }
 
-/// The two names of the node's id stand for each other, also where they are shown.
+/// Copies `node.id` to `broker.id` or the reverse, so that DescribeConfigs shows both.
 pub(super) fn mirror_node_id(settings: &mut Settings) {
     for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
         if let Some(setting) = settings.get(other).cloned() {

@@ -1,7 +1,6 @@
-//! A topic's configs as the typed settings of its logs.
+//! Converts topic configs to a typed `LogConfig`.
 //!
-//! What a topic does not set comes from the broker keys that hold its default, and these from the
-//! layers of the broker's configuration; so the precedence is: topic, broker, all brokers, file,
+//! The order of precedence is: topic config, per-broker dynamic config, cluster-wide dynamic default, static config,
 //! default.
 
 use storage::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
@@ -11,22 +10,22 @@ use super::settings::Layers;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, Value};
 
-/// Topic configs that Kafka 4 dropped and old clients still send: they are left out when a topic
-/// is created, so that these clients go on working.
+/// Topic configs that Kafka 4 removed but old clients still send. Topic creation ignores them, so that these clients
+/// keep working.
 const DROPPED_TOPIC_KEYS: [&str; 3] = [
     "message.format.version",
     "message.downconversion.enable",
     "message.timestamp.difference.max.ms",
 ];
 
-/// Whether a config of a topic to create is to be left out (see [`DROPPED_TOPIC_KEYS`]).
+/// Returns whether topic creation ignores this config (see [`DROPPED_TOPIC_KEYS`]).
 pub fn is_dropped_topic_key(name: &str) -> bool {
     DROPPED_TOPIC_KEYS.contains(&name)
 }
 
 impl BrokerConfig {
-    /// The settings of the logs of a topic that sets `overrides`. An override that is not valid
-    /// counts as not set: it was checked when it was made, perhaps by another release.
+    /// Returns the log config of a topic with the given `overrides`. Invalid overrides are ignored: they were validated
+    /// when they were set, possibly by another release.
     pub fn log_config<'a>(
         &self,
         overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -43,7 +42,7 @@ impl BrokerConfig {
                 Err(_) => {}
             }
         }
-        // It wins over segment.bytes, in whatever order they come.
+        // `internal.segment.bytes` overrides `segment.bytes` regardless of their order.
         if let Some(value) = internal_segment_bytes {
             set(&mut config, "segment.bytes", &value);
         }
@@ -51,7 +50,7 @@ impl BrokerConfig {
     }
 }
 
-/// The settings of the logs of a topic that sets nothing.
+/// Returns the log config of a topic without overrides.
 pub(super) fn defaults(layers: &Layers) -> LogConfig {
     let mut config = LogConfig::default();
     for key in table::keys(Scope::Topic) {
@@ -62,8 +61,8 @@ pub(super) fn defaults(layers: &Layers) -> LogConfig {
     config
 }
 
-/// The value of a topic or group key that is not set: from the first of its broker keys that is
-/// given, else the default of the first that has one, else the key's own.
+/// Returns the default of a topic or group config: the first of its broker keys that is set, otherwise the first broker
+/// key default, otherwise the key's own default.
 pub(super) fn default_value(layers: &Layers, key: &ConfigKey) -> Option<Value> {
     let own = || value::parse(key, key.name, key.default?).ok();
     let names = key.broker_defaults.first().map_or(Vec::new(), |name| table::broker_synonyms(name));
@@ -73,7 +72,7 @@ pub(super) fn default_value(layers: &Layers, key: &ConfigKey) -> Option<Value> {
     let Some(name) = name else { return own() };
     match layers.value(name).ok()?? {
         Value::Number(number) => Some(Value::Number(in_ms(name, number))),
-        // A group names one assignor, the broker a list of which the first is the default.
+        // The group config names one assignor. The broker config is a list whose first entry is the default.
         Value::List(list) if key.kind == table::Kind::String => {
             list.into_iter().next().map(Value::Text)
         }
@@ -81,8 +80,7 @@ pub(super) fn default_value(layers: &Layers, key: &ConfigKey) -> Option<Value> {
     }
 }
 
-/// A duration in milliseconds, by the unit in which the key's name ends. A negative number means
-/// no limit and stays.
+/// Converts a duration to milliseconds, using the unit suffix of the key. Negative values mean unlimited and are kept.
 fn in_ms(key: &str, value: i64) -> i64 {
     let unit = match key.rsplit('.').next() {
         Some("hours") => 3_600_000,
@@ -176,7 +174,7 @@ mod tests {
         assert_eq!(config(&[]).log_config([]), LogConfig::default());
     }
 
-    /// The first field in which `config` is not the default, and how many others there are.
+    /// Returns the first field of `config` that differs from the default, and the number of other such fields.
     fn changed(config: &LogConfig) -> (String, usize) {
         let text = |config: &LogConfig| format!("{config:?}").replace("LogConfig { ", "");
         let (config, default) = (text(config), text(&LogConfig::default()));
@@ -186,12 +184,12 @@ mod tests {
         (first.map_or("", |(name, _)| name).to_owned(), changed.count())
     }
 
-    /// Set for the topic, in the broker's file or at run time, a key changes the field of its name
-    /// and nothing else. What the fields do is for the tests of the storage engine to show.
+    /// Each key changes only its own field, whether it is set on the topic, statically or dynamically. The storage
+    /// tests cover the effects of the fields.
     #[test]
     fn every_acted_on_key_of_logs_changes_its_own_field() {
         for key in table::keys(Scope::Topic) {
-            // Whom to throttle is asked when a replica is served or fetches, not of its log.
+            // Replication reads the throttled replica lists, so they are not part of the log config.
             let is_of_logs = key.valid != table::Valid::ThrottledReplicas
                 && !key.name.starts_with("errors.deadletterqueue.");
             if key.treatment != table::Treatment::Acted || !is_of_logs {

@@ -1,7 +1,6 @@
-//! How one listener checks the tokens of OAUTHBEARER: the `sasl.oauthbearer.*` keys, those of the listener and
-//! its mechanism first. The rules for what must be given are those of Kafka 4.4.
+//! Per-listener config of OAUTHBEARER token validation (`sasl.oauthbearer.*`). The required keys match Kafka 4.4.
 //!
-//! Kafka takes tokens that nobody has signed unless a class says otherwise. Here that has to be asked for.
+//! Kafka accepts unsigned tokens unless a callback handler class is set. Here they must be enabled explicitly.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,39 +15,39 @@ use super::secret::Secret;
 use super::settings::Layers;
 use super::tls::{StoreConfig, StorePlace};
 
-/// How tokens are checked.
+/// How a listener validates OAUTHBEARER tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OauthConfig {
-    /// By the keys of an identity provider.
+    /// Verifies signatures with the keys of an identity provider.
     Signed { rules: ClaimRules, keys: KeySource, pace: Pace },
-    /// Not at all.
+    /// Accepts unsigned tokens.
     Unsecured(UnsecuredRules),
 }
 
-/// What this broker expects of tokens.
+/// The rules for the claims of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRules {
-    /// A token must be for one of these; empty: for anybody.
+    /// The `aud` claim must contain one of these. If empty, any audience is accepted.
     pub expected_audience: Vec<String>,
-    /// `None`: from anybody whose key is known.
+    /// `None` accepts any issuer, provided that the signature is valid.
     pub expected_issuer: Option<String>,
     pub clock_skew_seconds: i64,
     pub scope_claim_name: String,
     pub sub_claim_name: String,
 }
 
-/// Where a provider's keys are.
+/// The location of the identity provider's JWKS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),
     Url {
         url: String,
-        /// Whom to believe that he is the provider; `None`: whom this machine believes.
+        /// The CAs that verify the provider's certificate. `None` uses the system CAs.
         truststore: Option<StoreConfig>,
     },
 }
 
-/// How often they are read.
+/// The refresh interval and retry backoff for the JWKS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
@@ -66,15 +65,15 @@ const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 
-/// The last part of the names under which Kafka has had its validators.
+/// The simple class name of Kafka's validator, whose package has changed between releases.
 const SIGNED_CLASS: &str = "OAuthBearerValidatorCallbackHandler";
 const UNSECURED_CLASS: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
 
 impl OauthConfig {
-    /// `jaas` are the options of the listener's login module.
+    /// Reads the config of a listener. `jaas` holds the options of its login module.
     ///
     /// # Errors
-    /// What is missing or wrong.
+    /// A required config is missing or invalid.
     pub(super) fn of(
         layers: &Layers,
         listener: &str,
@@ -104,7 +103,7 @@ impl OauthConfig {
             return Err(keys.refused(URL, why));
         };
         let source = if let Some(path) = url.strip_prefix("file:") {
-            // Java knows `file:/keys.json` too.
+            // Java also accepts `file:/keys.json`.
             KeySource::File(path.strip_prefix("//").unwrap_or(path).into())
         } else if url.starts_with("https://") || url.starts_with("http://") {
             KeySource::Url { url, truststore: truststore(jaas) }
@@ -123,7 +122,7 @@ impl OauthConfig {
         })
     }
 
-    /// What the operator should know of a listener that takes more than it might.
+    /// Returns startup warnings about token checks that are disabled on `listener`.
     pub fn warnings(&self, listener: &str) -> Vec<String> {
         match self {
             Self::Unsecured(_) => vec![format!(
@@ -184,7 +183,7 @@ impl ListenerKeys<'_> {
     }
 }
 
-/// Whom to believe that he is the provider: the `ssl.truststore.*` options of the login module.
+/// Returns the truststore for the identity provider, from the `ssl.truststore.*` options of the login module.
 pub fn truststore(jaas: &LoginModules) -> Option<StoreConfig> {
     const TEXT: &str = "ssl.truststore.certificates";
     let text = jaas
@@ -195,7 +194,7 @@ pub fn truststore(jaas: &LoginModules) -> Option<StoreConfig> {
     Some(StoreConfig { place: text.or_else(file)?, password, key_password: None })
 }
 
-/// Kafka's sentence.
+/// Returns Kafka's error message for a claim that cannot be verified.
 fn not_verified(key: &str, claim: &str, what: &str, any: &str, noun: &str) -> String {
     format!(
         "The OAuth validator for the broker requires \"{key}\" to be configured so that the token's {claim} \
@@ -207,10 +206,10 @@ fn not_verified(key: &str, claim: &str, what: &str, any: &str, noun: &str) -> St
 #[cfg(test)]
 mod tests;
 
-/// How these options begin, for whoever logs in and whoever lets in.
+/// The prefix of the JAAS options for unsigned tokens, on both clients and servers.
 const PREFIX: &str = "unsecured";
 
-/// What the options of the login module say.
+/// The validation rules for unsigned tokens, from the options of the login module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsecuredRules {
     pub principal_claim_name: String,
@@ -220,13 +219,15 @@ pub struct UnsecuredRules {
 }
 
 impl UnsecuredRules {
-    /// Whether an option of this name says that unsecured tokens are wanted.
+    /// Returns whether a JAAS option with this name enables unsigned tokens.
     pub fn is_option(name: &str) -> bool {
         name.starts_with(PREFIX)
     }
 
+    /// Reads the rules from JAAS options.
+    ///
     /// # Errors
-    /// What is wrong with an option.
+    /// The clock skew is not a non-negative integer.
     pub fn new<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
         const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
         let given = |name| option(name).map(java_text::trim).filter(|value| !value.is_empty());

@@ -83,7 +83,7 @@ impl PeerConfig {
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "this is compiled only for tests")]
 impl PeerConfig {
-    /// Returns the settings of a node with these `key=value` overrides.
+    /// Returns the peer config of a node with these `key=value` overrides.
     pub fn with(overrides: &[&str]) -> Self {
         let overrides = overrides.iter().map(|setting| (*setting).to_owned()).collect();
         let sources = super::Sources { overrides, ..super::Sources::default() };

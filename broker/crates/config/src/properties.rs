@@ -1,27 +1,30 @@
-//! The syntax of Java properties files, with line numbers.
+//! Parser for Java properties files that keeps line numbers.
 //!
-//! As `java.util.Properties` reads them: `=`, `:` or white space separates key and value, a line
-//! that ends in an odd number of backslashes goes on in the next one, `\t \n \r \f \uXXXX` are
-//! escapes (any other escaped character is itself), `#` and `!` start comment lines, and the last
-//! of several equal keys wins.
+//! It follows `java.util.Properties`. `=`, `:` or whitespace separates key and value. A line that ends in an odd number
+//! of backslashes continues on the next line. The escapes for tab, newline, carriage return, form feed and `\uXXXX` are
+//! decoded, and any other escaped character stands for itself. `#` and `!` start comment lines. The last duplicate key
+//! wins.
 
-/// One `key = value` of a file.
+/// One `key = value` entry of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Property {
     pub key: String,
     pub value: String,
-    /// The line the key stands on, from 1.
+    /// The 1-based line number of the key.
     pub line: usize,
 }
 
-/// Why a file cannot be read as properties.
+/// A `\uXXXX` escape is malformed, which is the only possible syntax error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: malformed \\uXXXX escape, four hexadecimal digits must follow \\u")]
 pub struct MalformedEscape {
     pub line: usize,
 }
 
-/// Every property of `text`, in order, duplicates included.
+/// Returns all properties of `text` in order, including duplicates.
+///
+/// # Errors
+/// A `\uXXXX` escape is malformed.
 pub fn parse(text: &str) -> Result<Vec<Property>, MalformedEscape> {
     let mut properties = Vec::new();
     let mut lines = natural_lines(text).enumerate();
@@ -31,7 +34,7 @@ pub fn parse(text: &str) -> Result<Vec<Property>, MalformedEscape> {
             continue;
         }
         if first == "\\" {
-            // Nothing is continued: the next line begins anew, as in Java.
+            // As in Java, a lone backslash does not continue the line.
             continue;
         }
         let mut logical = first.to_owned();
@@ -47,7 +50,7 @@ pub fn parse(text: &str) -> Result<Vec<Property>, MalformedEscape> {
     Ok(properties)
 }
 
-/// Lines ended by `\n`, `\r` or `\r\n`.
+/// Splits `text` at LF, CR or CRLF.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -92,7 +95,7 @@ fn unescape(text: &str, line: usize) -> Result<String, MalformedEscape> {
     if !text.contains('\\') {
         return Ok(text.to_owned());
     }
-    // Java's escapes are UTF-16 units, so that a character beyond the basic plane takes two.
+    // Java's escapes are UTF-16 code units, so a character outside the BMP needs two.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     let push = |units: &mut Vec<u16>, c: char| {

@@ -1,11 +1,11 @@
-//! `config.providers`: values that stand elsewhere, as `${env:NAME}`, `${file:PATH:KEY}` or `${dir:PATH:FILE}`.
+//! `config.providers`: resolves external values, written as `${env:NAME}`, `${file:PATH:KEY}` or `${dir:PATH:FILE}`.
 //!
-//! Three of Kafka's providers are built in, with the parameters that restrict them. Kafka keeps the text of a
-//! reference that it cannot resolve, which makes it a guessable password. Here a failed lookup prevents startup, and
-//! so does a reference to an unknown provider in a sensitive setting.
+//! Three of Kafka's providers are built in, with the parameters that restrict them. Kafka keeps the text of a reference
+//! that it cannot resolve, which makes it a guessable password. Here a failed lookup prevents startup, and so does a
+//! reference to an unknown provider in a sensitive config.
 //!
-//! Only static settings are resolved. Resolving dynamic ones would let a client read the broker's files and
-//! environment (CVE-2024-31141), so references in them are rejected.
+//! Only static configs are resolved. Resolving dynamic ones would let a client read the broker's files and environment
+//! (CVE-2024-31141), so references in them are rejected.
 
 mod allowed;
 
@@ -21,14 +21,14 @@ use super::value::split_list;
 
 #[derive(Debug)]
 enum Provider {
-    /// A key of a properties file.
+    /// Reads a key from a properties file.
     File(Paths),
-    /// A whole file of a directory.
+    /// Reads a whole file from a directory.
     Directory(Paths),
     Env(Names),
 }
 
-/// Replaces every reference in `settings`, and drops the providers' own settings.
+/// Replaces every reference in `settings` and removes the providers' own configs.
 pub(super) fn resolve(
     settings: &mut Settings,
     environment: &[(String, String)],
@@ -58,7 +58,7 @@ pub(super) fn resolve(
     Ok(())
 }
 
-/// Returns an error for the first dynamic setting that contains a reference.
+/// Returns an error for the first dynamic config that contains a reference.
 pub(super) fn reject_references(dynamic: &Settings) -> Result<(), ConfigError> {
     match dynamic.iter().find(|(_, setting)| has_reference(&setting.value)) {
         Some((key, setting)) => Err(ConfigError::refused(key, Some(setting), NOT_DYNAMIC)),
@@ -66,7 +66,7 @@ pub(super) fn reject_references(dynamic: &Settings) -> Result<(), ConfigError> {
     }
 }
 
-/// The reason why a dynamic setting with a reference is not used.
+/// The reason why a dynamic config with a reference is not used.
 pub(super) const NOT_DYNAMIC: &str = "${provider:...} references are not resolved in dynamic \
     configs; set the value itself, or move the setting to the static configuration";
 
@@ -106,7 +106,7 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
             return Err(ConfigError::refused(&key, class, why));
         }
     };
-    // One that is misspelt would restrict nothing.
+    // Reject unknown parameters, because a misspelled one would silently restrict nothing.
     let prefix = format!("config.providers.{name}.param.");
     let mut given = settings.iter().filter_map(|(key, setting)| {
         key.strip_prefix(&prefix).map(|parameter| (key, parameter, setting))
@@ -123,7 +123,7 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
     }
 }
 
-/// `text` with its references replaced; None if it has none.
+/// Returns `text` with its references replaced, or `None` if it has no references.
 fn replace(
     text: &str,
     providers: &BTreeMap<String, Provider>,
@@ -155,7 +155,7 @@ fn replace(
 }
 
 impl Provider {
-    /// What `PATH:KEY` or `KEY` stands for. A path has no colon, a key may have some.
+    /// Resolves `PATH:KEY` or `KEY`. The key may contain colons, but the path may not.
     fn look_up(&self, reference: &str, environment: &[(String, String)]) -> Result<String, String> {
         let (path, key) = reference.split_once(':').unwrap_or(("", reference));
         match self {

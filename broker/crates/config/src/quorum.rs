@@ -1,4 +1,4 @@
-//! The metadata quorum as the configuration lists it: who votes, and where they are.
+//! The configured metadata quorum: the node's roles, the voters and their addresses.
 
 use std::net::IpAddr;
 
@@ -13,10 +13,10 @@ use super::value::split_list;
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
-/// What this node is.
+/// Reads `process.roles`.
 ///
 /// # Errors
-/// `process.roles` names nothing.
+/// The list contains no role.
 pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
     const KEY: &str = "process.roles";
     let given = layers.given(KEY);
@@ -32,10 +32,10 @@ pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
     }
 }
 
-/// The controllers that are listed. None: this node is the only one that it lists.
+/// Returns the configured controllers, or an empty list if this node is the only one.
 ///
 /// # Errors
-/// A list that cannot be read, or that does not go with the node's roles.
+/// The list is malformed or conflicts with the node's roles.
 pub(super) fn listed(
     layers: &Layers,
     node_id: i32,
@@ -80,8 +80,7 @@ pub(super) fn listed(
     Ok(voters)
 }
 
-/// How many brokers there are at most, if that is known: this one, where no other can join it, or one for
-/// each controller.
+/// Returns the expected number of brokers, if it is known: 1 if no other node can join, otherwise one per controller.
 pub(super) fn brokers(
     roles: ProcessRoles,
     listed: &[ListedNode],
@@ -92,8 +91,8 @@ pub(super) fn brokers(
     is_known.then_some(listed.len().max(1))
 }
 
-/// What to tell who gives the same single address to all nodes, such as that of a headless service:
-/// each would be a cluster of its own. `own_hosts` are the names under which this node is known.
+/// Returns a warning if the bootstrap list is one address of another host, such as a headless service. Each node would
+/// then bootstrap its own cluster. `own_hosts` are this node's hostnames.
 pub(super) fn one_address(layers: &Layers, own_hosts: &[&str]) -> Option<String> {
     if layers.given(VOTERS).is_some_and(|voters| !split_list(&voters.value).is_empty()) {
         return None;
@@ -122,10 +121,10 @@ fn parse_address(text: &str) -> Option<Address> {
     (!host.is_empty()).then_some(Address::new(host, port.parse().ok()?))
 }
 
-/// One node of the quorum as the configuration lists it.
+/// A quorum node from the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedNode {
-    /// `controller.quorum.voters` says it, `controller.quorum.bootstrap.servers` does not.
+    /// Present with `controller.quorum.voters`, but not with `controller.quorum.bootstrap.servers`.
     pub node_id: Option<i32>,
     pub address: Address,
 }

@@ -1,6 +1,6 @@
 //! The sample windows of client quotas (`quota.window.*`).
 
-/// Over how long a rate is measured: so many samples of so many milliseconds.
+/// The number and duration of the samples over which a rate is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
     pub samples: usize,
@@ -8,12 +8,12 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// After so long a time without use a rate is as if it were new.
+    /// Returns the total duration of the samples. An idle rate resets after this long.
     pub fn memory_ms(self) -> i64 {
         i64::try_from(self.samples).unwrap_or(i64::MAX).saturating_mul(self.sample_ms)
     }
 
-    /// The largest amount at a time that does not exceed a quota by itself.
+    /// Returns the largest single amount that does not exceed a quota of `per_second`.
     pub fn most_at_once(self, per_second: f64) -> f64 {
         per_second * (self.samples.saturating_sub(1) as f64) * (self.sample_ms as f64) / 1000.0
     }

@@ -1,8 +1,7 @@
-//! From checked settings to the typed parts of [`BrokerConfig`](super::BrokerConfig).
+//! Converts validated configs to the typed parts of [`BrokerConfig`](super::BrokerConfig).
 //!
-//! Every value is parsed before a reader exists, so that reading cannot fail. A name or a type
-//! that does not match the table is a mistake in this file; it shows as a debug assertion in the
-//! first test that loads a configuration.
+//! All values are parsed when the reader is created, so reading cannot fail. A name or type that does not match the
+//! table is a bug, and fails a debug assertion in any test that loads a configuration.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -32,13 +31,13 @@ use crate::groups::{AssignmentInterval, ConsumerConfig, MigrationPolicy, Streams
 use crate::quorum::ListedNode;
 use crate::quota::Windows;
 
-/// Whom the cluster gets.
+/// The key that lists the bootstrap SCRAM users.
 pub(super) const ADD_SCRAM: &str = "barnabas.add.scram";
 
 pub(super) struct Reader<'a> {
     layers: &'a Layers,
     values: HashMap<&'static str, Value>,
-    /// Brokers there are, if it is known: replication factors are capped to it.
+    /// The expected number of brokers, or `i64::MAX` if unknown. It caps replication factors.
     cluster_size: i64,
 }
 
@@ -65,7 +64,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number that is never negative, or counts as 0.
+    /// Returns a number. A negative value counts as 0.
     fn unsigned(&self, name: &str) -> u64 {
         u64::try_from(self.number(name)).unwrap_or(0)
     }
@@ -210,12 +209,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// There is none unless one is given.
+    /// Returns a throttle rate, or `None` if it is not set.
     fn rate(&self, name: &str) -> Option<u64> {
         self.layers.given(name).map(|_| self.unsigned(name))
     }
 
-    /// Kafka loads the class by its name; its own two are built in here.
+    /// Maps the class name to one of Kafka's two selectors, which are built in.
     fn replica_selector(&self, warnings: &mut Vec<String>) -> ReplicaSelector {
         const KEY: &str = "replica.selector.class";
         match self.text(KEY).as_deref() {
@@ -348,7 +347,7 @@ impl<'a> Reader<'a> {
 
     fn consumer_groups(&self, warnings: &mut Vec<String>) -> ConsumerConfig {
         const KEY: &str = "group.consumer.assignors";
-        /// Kafka takes the names of its classes too.
+        /// Kafka also accepts the class names of its assignors.
         const CLASSES: &str = "org.apache.kafka.coordinator.group.assignor.";
         let assignors = self.list(KEY).unwrap_or_default();
         let policy = self.text("group.consumer.migration.policy");
@@ -537,7 +536,7 @@ fn mistake<T: Default>(name: &str, found: Option<&Value>) -> T {
     T::default()
 }
 
-/// A duration in milliseconds, by the unit in which the key's name ends. -1 stays -1: no limit.
+/// Converts a duration to milliseconds, using the unit suffix of the key. Negative values mean unlimited and are kept.
 fn in_ms(key: &str, value: i64) -> i64 {
     let unit = match key.rsplit('.').next() {
         Some("hours") => 3_600_000,
@@ -548,7 +547,7 @@ fn in_ms(key: &str, value: i64) -> i64 {
     if value < 0 { value } else { value.saturating_mul(unit) }
 }
 
-/// `host:limit,host:limit`.
+/// Parses `host:limit,host:limit`.
 pub(super) fn per_ip_overrides(text: &str) -> Option<Vec<(String, usize)>> {
     let entry = |pair: String| {
         let (host, limit) = pair.rsplit_once(':')?;

@@ -1,5 +1,5 @@
-//! Where the configuration meets the metadata: the controller's rules, and what the metadata's
-//! dynamic configs mean for this broker and for a topic.
+//! Connects the configuration to the cluster metadata: the controller's `ConfigRules`, and the dynamic configs of this
+//! broker and of topics.
 
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
@@ -94,7 +94,7 @@ impl BrokerConfig {
     }
 }
 
-/// The table of keys for a kind of resource.
+/// Returns the config table scope of a resource type.
 pub fn scope(kind: ConfigResourceType) -> Scope {
     match kind {
         ConfigResourceType::Topic => Scope::Topic,
@@ -104,8 +104,8 @@ pub fn scope(kind: ConfigResourceType) -> Scope {
     }
 }
 
-/// The proposed configs without those that another release set, that this one does not know and
-/// that stay as they are: they must not stand in the way of other changes.
+/// Returns the proposed configs, except unchanged ones that this release does not know. Another release set those, and
+/// they must not block other changes.
 fn changed_or_known<'a>(
     kind: ConfigResourceType,
     proposed: &'a ConfigMap,
@@ -120,8 +120,8 @@ fn changed_or_known<'a>(
 }
 
 impl LiveConfig {
-    /// Takes over the dynamic broker configs of the metadata. If they contradict each other, the
-    /// configuration in force stays, and that is said in the log.
+    /// Applies the dynamic broker configs from the metadata. If they conflict, it logs an error and keeps the current
+    /// configuration.
     pub fn follow(&self, configs: &ConfigsImage) {
         let node_id = self.load().node_id;
         let all_brokers = overrides(configs, &ConfigResource::default_broker());
@@ -133,8 +133,8 @@ impl LiveConfig {
 }
 
 impl BrokerConfig {
-    /// What holds for the elections of `topic`. The dynamic settings are those of `configs`, which may be a
-    /// moment ahead of what this node goes by itself: whoever changes them decides with them at once.
+    /// Returns the leader election config of `topic`. Dynamic values come from `configs`, which can be ahead of this
+    /// node's live config, so that the controller uses a change immediately.
     fn election(&self, configs: &ConfigsImage, topic: &str) -> ElectionConfig {
         let resources = [
             ConfigResource::topic(topic),
@@ -153,13 +153,13 @@ impl BrokerConfig {
         ElectionConfig { min_insync_replicas, unclean }
     }
 
-    /// The settings of the logs of `topic` as the metadata has it.
+    /// Returns the log config of `topic` with its overrides from the metadata.
     pub fn topic_log_config(&self, configs: &ConfigsImage, topic: &str) -> LogConfig {
         self.log_config(overrides(configs, &ConfigResource::topic(topic)))
     }
 }
 
-/// What is set on `resource`, by name.
+/// Returns the dynamic configs of `resource`.
 pub fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource) -> Overrides<'a> {
     let set = configs.of(resource).into_iter().flatten();
     set.map(|(name, value)| (&**name, &**value)).collect()
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(told(&given), (balance(7000, false), true));
     }
 
-    /// A controller decides about eligible replicas with the very change that somebody asks for.
+    /// The controller must update eligible leader replicas based on the config change that it is processing.
     #[test]
     fn elections_go_by_what_the_metadata_says_and_then_by_the_file() {
         let overrides = vec!["min.insync.replicas=3".to_owned()];

@@ -1,5 +1,4 @@
-//! The settings of SASL: which mechanisms each listener has and whom they let in, and how this node logs in at
-//! the others.
+//! SASL configs: the mechanisms and users of each listener, and the credentials that this node uses with other nodes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -18,26 +17,26 @@ use super::settings::Layers;
 use super::value::Value;
 use crate::jaas::JaasFile;
 
-/// Everything about SASL.
+/// The SASL configuration of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SaslConfig {
-    /// The listeners that have SASL, by name.
+    /// The SASL listeners by name.
     listeners: BTreeMap<String, SaslListener>,
     /// `sasl.server.max.receive.size`
     pub max_receive_size: usize,
     /// `connection.failed.authentication.delay.ms`
     pub failed_authentication_delay: Duration,
     pub delegation_tokens: DelegationTokenSettings,
-    /// How this node logs in at other brokers; `None`: their listener has no SASL.
+    /// The credentials for other brokers. `None` if their listener does not use SASL.
     pub to_brokers: Option<SaslIdentity>,
-    /// How this node logs in at controllers; `None`: their listener has no SASL.
+    /// The credentials for controllers. `None` if their listener does not use SASL.
     pub to_controllers: Option<SaslIdentity>,
 }
 
 /// Delegation tokens (KIP-48).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelegationTokenSettings {
-    /// `delegation.token.secret.key`, the same on all nodes. `None`: there are no tokens.
+    /// `delegation.token.secret.key`, which must be equal on all nodes. `None` disables delegation tokens.
     pub secret_key: Option<Secret>,
     /// `delegation.token.max.lifetime.ms`
     pub max_lifetime_ms: i64,
@@ -47,50 +46,50 @@ pub struct DelegationTokenSettings {
     pub check_interval: Duration,
 }
 
-/// A listener of this node.
+/// The SASL configuration of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslListener {
     /// In the order of `sasl.enabled.mechanisms`.
     pub mechanisms: Vec<EnabledMechanism>,
-    /// Who this node is at the same listener of others, if nodes use it among themselves.
+    /// This node's credentials for the same listener on other nodes, if nodes use it to connect to each other.
     pub nodes: Option<SaslIdentity>,
 }
 
-/// A mechanism of one listener.
+/// A mechanism that is enabled on one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnabledMechanism {
     pub mechanism: SaslMechanism,
     pub jaas: Arc<LoginModules>,
-    /// How tokens are checked, for OAUTHBEARER.
+    /// The token validation config, for OAUTHBEARER only.
     pub oauth: Option<OauthConfig>,
-    /// After this time clients have to authenticate again (`connections.max.reauth.ms`).
+    /// The session lifetime, after which clients must re-authenticate (`connections.max.reauth.ms`).
     pub max_reauth: Option<Duration>,
 }
 
-/// Who this node is to others.
+/// The credentials for an outgoing SASL connection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaslIdentity {
     pub mechanism: SaslMechanism,
     pub user: String,
-    /// Of OAUTHBEARER the token, which says who he is.
+    /// For OAUTHBEARER, the token.
     pub password: String,
-    /// User and password are the id and the secret of a delegation token.
+    /// Whether `user` and `password` are the ID and HMAC of a delegation token.
     pub is_by_token: bool,
 }
 
 impl SaslConfig {
-    /// The settings of a listener that has SASL.
+    /// Returns the config of a listener, or `None` if it does not use SASL.
     pub fn listener(&self, name: &str) -> Option<&SaslListener> {
         self.listeners.get(name)
     }
 
-    /// How tokens are checked, by all listeners that take them.
+    /// Returns the token validation configs of all OAUTHBEARER listeners.
     pub fn oauth(&self) -> impl Iterator<Item = &OauthConfig> {
         let mechanisms = self.listeners.values().flat_map(|listener| &listener.mechanisms);
         mechanisms.filter_map(|one| one.oauth.as_ref())
     }
 
-    /// What the operator should know of listeners that take more than they might.
+    /// Returns startup warnings about token checks that are disabled.
     pub(super) fn warnings(&self) -> Vec<String> {
         let listeners = self.listeners.iter().flat_map(|(name, listener)| {
             listener.mechanisms.iter().filter_map(move |one| Some((name, one.oauth.as_ref()?)))
@@ -98,7 +97,7 @@ impl SaslConfig {
         listeners.flat_map(|(name, oauth)| oauth.warnings(name)).collect()
     }
 
-    /// Those whom PLAIN lets in, each with his listener.
+    /// Returns the SASL/PLAIN users as pairs of listener and username.
     fn plain_users(&self) -> impl Iterator<Item = (&str, &str)> {
         let plain = |one: &&EnabledMechanism| one.mechanism == SaslMechanism::Plain;
         self.listeners.iter().flat_map(move |(listener, settings)| {
@@ -113,22 +112,22 @@ impl SaslConfig {
             || self.nodes().any(|(_, identity)| identity.user == user)
     }
 
-    /// The users of PLAIN whom `other` does not let in, each with his listener.
+    /// Returns the SASL/PLAIN users that `other` lacks, as pairs of listener and username.
     pub fn users_missing_in<'a>(&'a self, other: &'a Self) -> Vec<(&'a str, &'a str)> {
         let stay: HashSet<_> = other.plain_users().collect();
         self.plain_users().filter(|user| !stay.contains(user)).collect()
     }
 
-    /// Who nodes are at the listeners at which they log in at each other.
+    /// Returns this node's credentials for each listener that nodes use to connect to each other.
     pub fn nodes(&self) -> impl Iterator<Item = (&str, &SaslIdentity)> {
         let listeners = self.listeners.iter();
         listeners.filter_map(|(name, one)| Some((&**name, one.nodes.as_ref()?)))
     }
 
-    /// Reads the settings of all listeners that have SASL, and of the connections to other nodes.
+    /// Reads the configs of all SASL listeners and of the connections to other nodes.
     ///
     /// # Errors
-    /// A mechanism that is not there, or that lets nobody in.
+    /// A mechanism is unsupported, or its users or credentials are missing.
     pub(super) fn read(
         layers: &Layers,
         listeners: &Listeners,
@@ -136,7 +135,7 @@ impl SaslConfig {
     ) -> Result<Self, ConfigError> {
         let read = Reader { layers };
         let identity = |listener: Option<&String>, key| match listener {
-            // Who is alone logs in nowhere.
+            // A single node does not connect to other nodes.
             _ if !has_quorum && layers.given(key).is_none() => Ok(None),
             Some(name) if listeners.protocol(name).has_sasl() => read.identity(name, key).map(Some),
             _ => Ok(None),
@@ -144,7 +143,7 @@ impl SaslConfig {
         let to_brokers = Some(&listeners.inter_broker).filter(|name| !name.is_empty());
         let to_controllers = listeners.to_controllers.as_ref();
         let to_brokers = match identity(to_brokers, "sasl.mechanism.inter.broker.protocol") {
-            // Who is only a controller can do without: it merely hears sooner that a broker has ended.
+            // A controller-only node does not need these credentials. They only help it detect a stopped broker sooner.
             Err(_) if listeners.bound.is_empty() => None,
             identity => identity?,
         };
@@ -260,8 +259,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The JAAS settings of a mechanism on a listener. There may be none: SCRAM needs them only to log in
-    /// elsewhere.
+    /// Returns the JAAS config of a mechanism on a listener. It may be empty, because SCRAM needs it only for outgoing
+    /// connections.
     fn jaas(&self, listener: &str, mechanism: SaslMechanism) -> Result<LoginModules, ConfigError> {
         let key = self.jaas_key(listener, mechanism);
         let Some(setting) = self.layers.given(&key) else {
@@ -280,7 +279,7 @@ impl Reader<'_> {
             .map_err(|why| ConfigError::refused(&key, Some(setting), why))
     }
 
-    /// Who this node is to those that listen there.
+    /// Returns the credentials with which this node authenticates to `listener` on other nodes.
     fn identity(&self, listener: &str, key: &str) -> Result<SaslIdentity, ConfigError> {
         let given = self.layers.given(key);
         let name = given.map_or("GSSAPI", |setting| setting.value.trim());
@@ -295,7 +294,7 @@ impl Reader<'_> {
         }
         let jaas = self.jaas(listener, mechanism)?;
         let user = jaas.option("username").filter(|user| !user.is_empty());
-        // By an empty one everybody would get in as a node.
+        // An empty password would let any client authenticate as a node.
         let password = jaas.option("password").filter(|password| !password.is_empty());
         let Some((user, password)) = user.zip(password) else {
             let key = self.jaas_key(listener, mechanism);
@@ -308,7 +307,7 @@ impl Reader<'_> {
         Ok(SaslIdentity { mechanism, user, password, is_by_token: false })
     }
 
-    /// `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only key that Kafka reads for a listener.
+    /// Returns `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only form that Kafka reads for a listener.
     fn jaas_key(&self, listener: &str, mechanism: SaslMechanism) -> String {
         let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
         keys.own_name("sasl.jaas.config")
@@ -348,7 +347,7 @@ fn known(name: &str) -> Result<SaslMechanism, String> {
     })
 }
 
-/// Passwords stay out of logs.
+/// Omits the password, to keep it out of logs.
 impl fmt::Debug for SaslIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SaslIdentity")

@@ -4,16 +4,17 @@ use std::fmt;
 
 use crate::value::HIDDEN;
 
-/// A text that nobody sees by accident.
+/// A string that is redacted in debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub(crate) String);
 
 impl Secret {
+    /// Wraps a secret string.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for who needs it.
+    /// Returns the secret string.
     pub fn reveal(&self) -> &str {
         &self.0
     }

@@ -1,7 +1,7 @@
-//! `KAFKA_SSL_KEYSTORE_FILENAME` and its siblings: variables of the `apache/kafka` image that name files of
-//! one directory. Stores are used where they are, passwords are what the other files hold.
+//! `KAFKA_SSL_KEYSTORE_FILENAME` and related variables of the `apache/kafka` image, which name files in the secrets
+//! directory. Stores are used in place, and passwords are read from their files.
 //!
-//! As in the image they count only where a listener speaks TLS, and before the settings that they stand for.
+//! As in the image, they apply only if a listener uses TLS, and they override the corresponding configs.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::path::Path;
 use super::error::ConfigError;
 use super::settings::{Origin, Setting, Settings};
 
-/// Where the image has them mounted.
+/// The directory where the image expects the secrets.
 pub(super) const DIRECTORY: &str = "/etc/kafka/secrets";
 
 const STORES: [(&str, &str); 2] = [
@@ -23,10 +23,10 @@ const PASSWORDS: [(&str, &str); 3] = [
     ("ssl.truststore.credentials", "ssl.truststore.password"),
 ];
 
-/// Puts the settings that they stand for in their place.
+/// Replaces these variables with the corresponding `ssl.*` configs.
 ///
 /// # Errors
-/// A file with a password that cannot be read.
+/// A password file cannot be read.
 pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), ConfigError> {
     let listeners = ["listeners", "advertised.listeners"].map(|key| settings.get(key));
     if !listeners.into_iter().flatten().any(|given| given.value.contains("SSL")) {
@@ -50,7 +50,7 @@ pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), C
     Ok(())
 }
 
-/// What a variable says. In a file such a name means nothing.
+/// Removes and returns a config if it comes from an environment variable. In a file these names have no effect.
 fn take(settings: &mut Settings, name: &str) -> Option<Setting> {
     let is_variable = matches!(settings.get(name)?.origin, Origin::Env(_));
     if is_variable { settings.remove(name) } else { None }

@@ -1,7 +1,6 @@
-//! Raw settings: what was given for each key, and where. Layers of them, and which one wins.
+//! Raw config values with their origins, and the precedence of dynamic and static layers.
 //!
-//! Every value remembers its origin, so that a refusal can name the file and line, and
-//! `DescribeConfigs` can name the source.
+//! The origin lets an error name the file and line, and lets DescribeConfigs report the source.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +10,7 @@ use super::jaas::JaasFile;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, HIDDEN, InvalidValue, Value};
 
-/// Where a setting was given.
+/// Where a config was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     File {
@@ -22,9 +21,9 @@ pub enum Origin {
     Env(String),
     /// `--override` on the command line.
     Override,
-    /// Stands in where Kafka would demand a value or a file would give one.
+    /// A built-in value for a key that Kafka requires or that its example file sets.
     BuiltIn,
-    /// Set at run time through the Admin API.
+    /// Set at runtime through the Admin API.
     Dynamic,
 }
 
@@ -40,57 +39,57 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One given value.
+/// One configured value and its origin.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
     pub value: String,
     pub origin: Origin,
 }
 
-/// Without the value: it may be a password, and only its key says so.
+/// Omits the value, because only the key shows whether it is a password.
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Setting").field("origin", &self.origin).finish_non_exhaustive()
     }
 }
 
-/// Given values by key.
+/// Configured values by key.
 pub type Settings = BTreeMap<String, Setting>;
 
-/// The row behind a broker setting's name, which may carry a listener prefix.
+/// Returns the table row for a broker config name, which may have a listener prefix.
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     table::find(Scope::Broker, name)
         .or_else(|| table::find(Scope::Broker, table::strip_listener_prefix(name)?))
 }
 
-/// A value as it may be shown in a log line or an error.
+/// Returns a value for logs and errors, redacted if it may be sensitive.
 pub fn shown(name: &str, value: &str) -> String {
-    // What has an unknown name may be a secret of some plug-in.
+    // An unknown key may hold a plugin's secret.
     match broker_key(name) {
         Some(key) if !key.is_sensitive() => value.to_owned(),
         _ => HIDDEN.to_owned(),
     }
 }
 
-/// The settings of one broker in force at one moment, strongest layer first.
+/// A snapshot of one broker's config layers, highest precedence first.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
     pub dynamic_broker: Arc<Settings>,
     pub dynamic_default: Arc<Settings>,
-    /// File, environment and command line, already merged, over the built-in settings.
+    /// The static configs: built-in values, file, environment and command line, already merged.
     pub fixed: Arc<Settings>,
-    /// What `barnabas.jaas.file` names, read once: whoever judges a change opens no files.
+    /// The contents of `barnabas.jaas.file`. It is read once, so that validating a change does no file I/O.
     pub(super) jaas_file: Arc<JaasFile>,
 }
 
 impl Layers {
-    /// The setting of exactly this name that is in force, if any was given.
+    /// Returns the effective config with exactly this name, if any layer sets it.
     pub fn given(&self, name: &str) -> Option<&Setting> {
         let layers = [&self.dynamic_broker, &self.dynamic_default, &self.fixed];
         layers.into_iter().find_map(|layer| layer.get(name))
     }
 
-    /// The first of these texts that is a value of the key, else what the file says, else the default.
+    /// Returns the first valid value among `texts`, the static config and the default.
     pub(super) fn fixed_value_or<'a>(
         &'a self,
         name: &str,
@@ -102,15 +101,18 @@ impl Layers {
         texts.find_map(|text| value::parse(key, name, text).ok())
     }
 
-    /// The setting of a key for one listener, and its name: that of the listener (`listener.name.L.KEY`,
-    /// in lower case), or that of all.
+    /// Returns the config of `key` for one listener, and its full name. `listener.name.<lowercase name>.KEY` overrides
+    /// `KEY`.
     pub fn given_for(&self, listener: &str, key: &str) -> Option<(String, &Setting)> {
         let own = format!("listener.name.{}.{key}", listener.to_lowercase());
         let all = || self.given(key).map(|setting| (key.to_owned(), setting));
         self.given(&own).map(|setting| (own.clone(), setting)).or_else(all)
     }
 
-    /// The parsed value of a key for one listener, or the default.
+    /// Returns the parsed value of `key` for one listener, or the default.
+    ///
+    /// # Errors
+    /// The value is invalid.
     pub fn value_for(&self, listener: &str, key: &str) -> Result<Option<Value>, InvalidValue> {
         let Some(row) = table::find(Scope::Broker, key) else { return Ok(None) };
         match self.given_for(listener, key) {
@@ -119,7 +121,10 @@ impl Layers {
         }
     }
 
-    /// The parsed value in force, or the default; None when neither exists (Kafka's null).
+    /// Returns the parsed effective value, or the default. `None` is Kafka's null.
+    ///
+    /// # Errors
+    /// The value is invalid.
     pub fn value(&self, name: &str) -> Result<Option<Value>, InvalidValue> {
         let Some(key) = table::find(Scope::Broker, name) else { return Ok(None) };
         let text = match self.given(name) {

@@ -1,4 +1,4 @@
-//! A share group's settings for its records: its own, else the broker's defaults. Those for its members are in
+//! The record delivery configs of a share group, with the broker's defaults. Membership configs are in
 //! `group/settings.rs`.
 
 use controller::MetadataImage;
@@ -10,15 +10,16 @@ use super::log_config::default_value;
 use super::table::{self, Scope};
 use super::value::{self, Value};
 
-/// Where a group begins in a partition that it has never been in (`share.auto.offset.reset`).
+/// Where a group starts in a partition for which it has no state (`share.auto.offset.reset`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
     Latest,
     Earliest,
-    /// With what is not older than so many milliseconds.
+    /// At the first record that is at most this many milliseconds old.
     ByDuration(i64),
 }
 
+/// The effective delivery configs of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupConfig {
     pub offset_reset: OffsetReset,
@@ -31,12 +32,12 @@ pub struct ShareGroupConfig {
     pub copies_dead_letters: bool,
 }
 
-/// The level of `share.version` from which on there are dead-letter topics (KIP-1191).
+/// The first `share.version` level that supports DLQ topics (KIP-1191).
 const DEAD_LETTERS: i16 = 2;
 
 impl BrokerConfig {
-    /// The settings of a group. One that is not valid counts as not set: it was checked when it was made,
-    /// perhaps by another release. The broker's bounds may have moved since then, and hold.
+    /// Returns the configs of a share group. Invalid values are ignored: they were validated when they were set,
+    /// possibly by another release. Numbers are clamped to the broker's current bounds.
     pub fn share_group(&self, image: &MetadataImage, group: &str) -> ShareGroupConfig {
         let own = image.configs.of(&ConfigResource::new(ConfigResourceType::Group, group));
         let value = |name: &str| {
@@ -90,27 +91,27 @@ fn offset_reset(text: &str) -> OffsetReset {
     }
 }
 
-/// The group's settings, as far as they matter here.
+/// The group configs that apply to a share partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
     /// `share.delivery.count.limit`
     pub deliveries_max: i16,
     /// `share.record.lock.duration.ms`
     pub lock_ms: i64,
-    /// `share.partition.max.record.locks`: records that are neither done with nor new.
+    /// `share.partition.max.record.locks`: the limit on delivered but incomplete records.
     pub open_max: i64,
     /// `share.renew.acknowledge.enable`
     pub renews: bool,
-    /// `barnabas.share.retry.backoff.ms`: the pause before a released record comes again, doubled each time.
+    /// `barnabas.share.retry.backoff.ms`: the delay before a released record is redelivered. It doubles each time.
     pub backoff_ms: i64,
     /// `barnabas.share.retry.backoff.max.ms`
     pub backoff_max_ms: i64,
-    /// What is given up goes into the group's dead-letter topic.
+    /// Whether archived records are written to the group's DLQ topic.
     pub has_dead_letters: bool,
 }
 
 impl Settings {
-    /// Whether a record has an answer to itself at this delivery.
+    /// Returns whether this is a record's last delivery, which gets a response of its own.
     pub fn goes_alone(&self, delivery: i16) -> bool {
         self.deliveries_max > 2 && delivery >= self.deliveries_max
     }
@@ -128,7 +129,7 @@ mod tests {
         BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
     }
 
-    /// What a cluster with dead letters has agreed on, and these settings of a group.
+    /// Returns a metadata image with DLQ support and the given group configs.
     fn image(group: &str, own: &[(&str, &str)]) -> MetadataImage {
         let resource = ConfigResource::new(ConfigResourceType::Group, group);
         let set = |(name, value): &(&str, &str)| MetadataRecord::Config {
@@ -172,7 +173,7 @@ mod tests {
         assert!(own.partition.has_dead_letters);
         assert_eq!(config.share_group(&image, "h"), plain);
 
-        // Not every broker of the cluster knows dead letters.
+        // At this feature level, some brokers may not support DLQs.
         let level = MetadataRecord::FeatureLevel { name: SHARE_VERSION.into(), level: 1 };
         image = controller::apply(&image, LogPosition::default(), &[level]).unwrap();
         assert!(!config.share_group(&image, "g").partition.has_dead_letters);

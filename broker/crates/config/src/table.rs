@@ -1,10 +1,9 @@
-//! The one table of every configuration key: Kafka 4.4's broker, topic, group and client-metrics
-//! keys and our own (`barnabas.*`).
+//! The table of all config keys: the broker, topic, group and client metrics keys of Kafka 4.4, and the `barnabas.*`
+//! keys.
 //!
-//! Validation, `DescribeConfigs`, did-you-mean, dynamic updates and `docs/CONFIGURATION.md` are all
-//! derived from these rows; nothing else in the program knows a key's type, default or range.
-//! The rows live in `table/*.rs`, grouped by subject, each group sorted by name.
-//! Invariant (tested): every default is accepted by its own row's rule.
+//! Validation, DescribeConfigs, typo suggestions, dynamic updates and `docs/CONFIGURATION.md` are all derived from
+//! these rows. No other code defines a key's type, default or range. The rows are in `table/*.rs`, grouped by subject
+//! and sorted by name. A test checks that every default is valid.
 
 mod authorizer;
 mod controller;
@@ -29,10 +28,10 @@ use std::sync::LazyLock;
 
 pub use row::{ConfigKey, Kind, Treatment, UpdateMode, Valid};
 
-/// What a key configures: the resource types of `DescribeConfigs` that have a table of keys.
+/// The resource type that a config key applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
-    /// A broker or, without a broker id, all brokers of the cluster.
+    /// One broker or, without a broker ID, the cluster-wide default.
     Broker,
     Topic,
     Group,
@@ -40,7 +39,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The word Kafka uses in its messages ("Unknown topic config name: ...").
+    /// Returns the word that Kafka uses in messages such as "Unknown topic config name: ...".
     pub fn noun(self) -> &'static str {
         match self {
             Self::Broker => "broker",
@@ -87,25 +86,25 @@ type Index = HashMap<&'static str, &'static ConfigKey>;
 static INDEX: LazyLock<[Index; 4]> =
     LazyLock::new(|| SCOPES.map(|scope| keys(scope).map(|key| (key.name, key)).collect()));
 
-/// The row of `name`, if `scope` has such a key.
+/// Returns the row of `name`, if `scope` has that key.
 pub fn find(scope: Scope, name: &str) -> Option<&'static ConfigKey> {
     scope.index().get(name).copied()
 }
 
-/// Every row of `scope`, in the order of the files.
+/// Returns all rows of `scope`, in file order.
 pub fn keys(scope: Scope) -> impl Iterator<Item = &'static ConfigKey> {
     scope.groups().iter().flat_map(|group| group.iter())
 }
 
-/// What the authorizer reads; Kafka's own listing of its keys does not have them.
+/// The keys of the authorizer, which Kafka's config reference does not list.
 pub const AUTHORIZER_KEYS: &[ConfigKey] = authorizer::KEYS;
 
-/// Prefix of our own keys, so that they never clash with Kafka's.
+/// The prefix of Barnabas-specific keys, which keeps them from clashing with Kafka's.
 pub const OWN_PREFIX: &str = "barnabas.";
 
-/// The key behind a listener-prefixed one: `listener.name.external.ssl.client.auth` configures
-/// `ssl.client.auth` of that listener (and `listener.name.<l>.<mechanism>.sasl.jaas.config` and its
-/// siblings one SASL mechanism of it). None when `name` has no such prefix.
+/// Returns the base key of a listener-prefixed name, or `None` if there is no prefix. For example,
+/// `listener.name.external.ssl.client.auth` gives `ssl.client.auth`. A mechanism prefix, as in
+/// `listener.name.<l>.<mechanism>.sasl.jaas.config`, is removed too.
 pub fn strip_listener_prefix(name: &str) -> Option<&str> {
     let (_listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let per_mechanism = MECHANISM_KEYS.iter().find(|base| key.ends_with(**base));
@@ -113,7 +112,7 @@ pub fn strip_listener_prefix(name: &str) -> Option<&str> {
     Some(per_mechanism.copied().unwrap_or(key))
 }
 
-/// Keys that may also be given per SASL mechanism of a listener.
+/// Keys that can also be set per SASL mechanism of a listener.
 const MECHANISM_KEYS: [&str; 5] = [
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -122,7 +121,7 @@ const MECHANISM_KEYS: [&str; 5] = [
     "connections.max.reauth.ms",
 ];
 
-/// The broker's keys that say how small and how large a group's value may be, where there are such.
+/// Returns the broker keys that hold the minimum and maximum of a group config, if they exist.
 pub fn group_bounds(key: &str) -> [Option<&'static str>; 2] {
     let Some((protocol, rest)) = key.split_once('.') else { return [None; 2] };
     let rest = rest.strip_prefix("num.").unwrap_or(rest);
@@ -132,8 +131,8 @@ pub fn group_bounds(key: &str) -> [Option<&'static str>; 2] {
     })
 }
 
-/// The broker keys that may set the same value as `key`, strongest first, `key` included: the
-/// order in which `DescribeConfigs` reports synonyms.
+/// Returns the synonyms of a broker key, including the key itself, highest precedence first. DescribeConfigs reports
+/// them in this order.
 pub fn broker_synonyms(key: &str) -> Vec<&str> {
     const RETENTION: &[&str] =
         &["log.retention.ms", "log.retention.minutes", "log.retention.hours"];

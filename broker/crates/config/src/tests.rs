@@ -1,4 +1,4 @@
-//! Loading whole configurations, and the sentences for what is refused.
+//! Tests of loading complete configurations, and of the error messages.
 
 use std::fs;
 
@@ -49,7 +49,7 @@ fn zero_configuration_is_one_node_on_localhost() {
     assert_eq!((loaded.warnings, loaded.notes), (vec![], vec![]));
 }
 
-/// The file that comes with Kafka 4: it must start unchanged.
+/// The example file of Kafka 4 must work unchanged.
 #[test]
 fn kafkas_own_example_file_is_accepted() {
     let text = "process.roles=broker,controller\nnode.id=1\n\
@@ -202,12 +202,12 @@ fn a_node_has_the_listeners_and_the_controllers_that_its_role_wants() {
     }
 }
 
-/// A word that a key does not know must never mean something else in silence.
+/// An unknown value must never silently fall back to another one.
 #[test]
 fn a_key_with_a_set_of_values_refuses_any_other() {
     let has_set = |key: &&ConfigKey| {
         let named = matches!(key.valid, Valid::OneOf(_) | Valid::OneOfIgnoreCase(_));
-        // A browser may know the page by any name.
+        // Any string can be a hostname of the web console.
         let takes_any = key.name == "barnabas.http.names";
         named || key.name.starts_with(table::OWN_PREFIX) && !takes_any
     };
@@ -257,7 +257,7 @@ fn addresses_of_the_page() {
     }
 }
 
-/// Whatever an editor or a locale put into a file, it is read as Kafka 4.4 reads it.
+/// Non-ASCII bytes are decoded as in Kafka 4.4, regardless of the editor or locale.
 #[test]
 fn bytes_beyond_ascii() {
     let rack = |bytes: &[u8]| {
@@ -364,7 +364,7 @@ fn a_free_port_is_advertised_once_it_is_known() {
     assert_eq!(resolved[0].to_string(), "PLAINTEXT://localhost:4711");
 }
 
-/// In the image variables replace what holds without any, as in Kafka's; a mounted file does too.
+/// As in Kafka's image, environment variables and a mounted file replace the built-in values.
 #[test]
 fn variables_replace_the_settings_of_the_image() {
     let dir = tempfile::tempdir().unwrap();
@@ -396,7 +396,7 @@ fn variables_replace_the_settings_of_the_image() {
     assert_eq!(said(("KAFKA_LISTENERS", port)), expected(port, "PLAINTEXT://HOST:19092", "/file"));
 }
 
-/// Who reads JSON gets also the refusal of a configuration in it, whatever is wrong.
+/// With JSON logging, config errors must be logged as JSON too.
 #[test]
 fn the_form_of_log_lines_is_known_although_something_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -415,7 +415,7 @@ fn the_form_of_log_lines_is_known_although_something_is_refused() {
     }
 }
 
-/// What testcontainers sets, and what the compose files of Kafka's documentation set.
+/// Uses the variables that Testcontainers and the compose files in Kafka's documentation set.
 #[test]
 fn the_environments_of_well_known_containers_start() {
     let environment = [

@@ -1,7 +1,7 @@
-//! What the `ssl.*` keys say for one listener: `listener.name.L.ssl.KEY` before `ssl.KEY`.
+//! The TLS configs of one listener. `listener.name.L.ssl.KEY` overrides `ssl.KEY`.
 //!
-//! Nothing is read from files here. Kafka's rules for which keys go together are checked; which format a
-//! store has is not asked for, as its bytes say it (`ssl.keystore.type` says JKS over most PKCS#12 files).
+//! This module reads no files. It checks Kafka's rules for combining the keys. The store type configs are ignored and
+//! the format is detected from the contents, because `ssl.keystore.type` is often left at JKS for PKCS#12 files.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -12,63 +12,63 @@ use super::listener_keys::ListenerKeys;
 use super::settings::Layers;
 use crate::secret::Secret;
 
-/// The TLS settings of one listener.
+/// The TLS configuration of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// The listener's name, for those who read errors.
+    /// The listener name, for error messages.
     pub listener: String,
-    /// Who we are. None: no certificate, which only a client can do without.
+    /// The private key and certificate. It can be `None` only for outgoing connections.
     pub keystore: Option<StoreConfig>,
-    /// Whom we believe. None: whom this machine believes.
+    /// The trusted CAs. `None` uses the system CAs.
     pub truststore: Option<StoreConfig>,
     pub client_auth: ClientAuth,
     /// Java's names: `TLSv1.2`, `TLSv1.3`.
     pub enabled_protocols: Vec<String>,
-    /// Java's names. Empty: all that are there.
+    /// Java's names. An empty list enables all supported suites.
     pub cipher_suites: Vec<String>,
-    /// Whether a server's certificate must name the host that we connect to
-    /// (`ssl.endpoint.identification.algorithm`).
+    /// Whether a server's certificate must match its hostname (`ssl.endpoint.identification.algorithm`).
     pub identifies_endpoints: bool,
     pub principal_mapping_rules: String,
-    /// Whether a new certificate may have another name without a restart (`ssl.allow.dn.changes`), and lack
-    /// alternative names of the old one (`ssl.allow.san.changes`).
+    /// Whether a reloaded certificate may change its DN (`ssl.allow.dn.changes`) or drop SANs
+    /// (`ssl.allow.san.changes`).
     pub allows_dn_changes: bool,
     pub allows_san_changes: bool,
 }
 
-/// Keys or certificates, and what opens them.
+/// A keystore or truststore and its passwords.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
     pub place: StorePlace,
-    /// Of the whole store.
+    /// The password of the store.
     pub password: Option<Secret>,
-    /// Of the private key, where it has one of its own.
+    /// The password of the private key, if it has a separate one.
     pub key_password: Option<Secret>,
 }
 
+/// The source of a keystore or truststore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StorePlace {
     File(PathBuf),
-    /// PEM text in the setting of this name.
+    /// Inline PEM text from the config named `key`.
     Text {
         key: String,
         pem: Secret,
     },
 }
 
-/// Whether clients show a certificate (`ssl.client.auth`).
+/// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
     None,
-    /// They do where there is no SASL, and this listener has it.
+    /// The unprefixed `ssl.client.auth` is set, but does not apply because this listener uses SASL.
     OnlyOfSsl,
-    /// Who has none is let in, as `User:ANONYMOUS`.
+    /// A client without a certificate is accepted as `User:ANONYMOUS`.
     Requested,
     Required,
 }
 
 impl TlsConfig {
-    /// What is honoured in another way than somebody may think.
+    /// Returns a warning if `ssl.client.auth` is set but does not apply to this listener.
     pub(super) fn warning(&self) -> Option<String> {
         let (listener, prefix) = (&self.listener, self.listener.to_lowercase());
         (self.client_auth == ClientAuth::OnlyOfSsl).then(|| {
@@ -82,7 +82,7 @@ impl TlsConfig {
 }
 
 impl fmt::Display for StoreConfig {
-    /// Where it is, for those who read errors.
+    /// Writes the path or the config key, for error messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.place {
             StorePlace::File(path) => path.display().fmt(f),
@@ -92,8 +92,10 @@ impl fmt::Display for StoreConfig {
 }
 
 impl TlsConfig {
+    /// Reads the TLS configs of a listener.
+    ///
     /// # Errors
-    /// Keys that contradict each other.
+    /// The configs conflict.
     pub(super) fn of(
         layers: &Layers,
         listener: &str,
@@ -116,8 +118,8 @@ impl TlsConfig {
 }
 
 impl ListenerKeys<'_> {
-    /// On a SASL_SSL listener only its own key counts, as in Kafka: what is meant for SSL listeners would
-    /// keep out clients that log in by SASL.
+    /// As in Kafka, a SASL_SSL listener uses only the listener-prefixed key. A value meant for SSL listeners would
+    /// otherwise lock out SASL clients.
     fn client_auth(&self, protocol: SecurityProtocol) -> Result<ClientAuth, ConfigError> {
         const KEY: &str = "ssl.client.auth";
         let is_general = self.name_of(KEY) == KEY;

@@ -1,7 +1,7 @@
-//! One configuration value: parsing by type, checking by rule, and writing it back.
+//! Parsing, validation and formatting of config values.
 //!
-//! What is accepted, and the sentences for what is not, are those of Kafka's `ConfigDef`, because
-//! they travel to clients in `CreateTopics` and `AlterConfigs` answers.
+//! The rules and error messages match Kafka's `ConfigDef`, because clients receive them in CreateTopics and
+//! AlterConfigs responses.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -11,7 +11,7 @@ use broker_common::logging::audit;
 
 use super::table::{ConfigKey, Kind, Valid};
 
-/// A parsed value of a key's type.
+/// A parsed config value.
 #[derive(Clone, PartialEq)]
 pub enum Value {
     Boolean(bool),
@@ -24,23 +24,24 @@ pub enum Value {
     List(Vec<String>),
 }
 
-/// Why a value is refused: Kafka's sentence, and what would be accepted.
+/// An invalid config value, with Kafka's error message and the allowed values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{sentence}")]
 pub struct InvalidValue {
-    /// The value as it may be shown: a password's never is.
+    /// The value for display, redacted if it is sensitive.
     pub shown: String,
     pub sentence: String,
-    /// What is allowed, as a noun phrase: "a whole number of at least 1".
+    /// The allowed values as a noun phrase, such as "an integer of at least 1".
     pub allowed: String,
 }
 
-/// The text that stands for a value that must not be shown.
+/// The placeholder for a redacted value.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Parses `text` as a value of `key` and checks it by the key's rule.
+/// Parses `text` as a value of `key` and validates it. `name` is the configured name, which may have a listener prefix.
 ///
-/// `name` is the name the value was given under, which may carry a listener prefix.
+/// # Errors
+/// The value has the wrong type or violates the key's constraint.
 pub fn parse(key: &ConfigKey, name: &str, text: &str) -> Result<Value, InvalidValue> {
     let refuse = |refusal: Refusal, shown: &str| InvalidValue {
         shown: shown.to_owned(),
@@ -57,13 +58,13 @@ pub fn parse(key: &ConfigKey, name: &str, text: &str) -> Result<Value, InvalidVa
     Ok(value)
 }
 
-/// Why a value is refused, before it is put into Kafka's words.
+/// The reason why a value is invalid, before it is formatted as Kafka's message.
 enum Refusal {
-    /// "Invalid value ... for configuration ...: " and this.
+    /// The text after "Invalid value ... for configuration ...: ".
     Whole(String),
-    /// The same sentence about one part of the value, given as it is shown.
+    /// Like `Whole`, but for one part of the value. Holds the formatted part and the reason.
     Part(String, String),
-    /// "Configuration '...' " and this.
+    /// The text after "Configuration '...' ".
     List(String),
 }
 
@@ -115,7 +116,7 @@ fn parse_type(kind: Kind, text: &str) -> Result<Value, Refusal> {
     }
 }
 
-/// Splits a comma-separated value; an empty one has no elements.
+/// Splits a comma-separated value. An empty value has no elements.
 pub fn split_list(text: &str) -> Vec<String> {
     if java_text::trim(text).is_empty() {
         return Vec::new();
@@ -123,7 +124,7 @@ pub fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(|element| java_text::trim(element).to_owned()).collect()
 }
 
-/// Whether a comma-separated value has an element more than once.
+/// Returns whether a comma-separated value has duplicate elements.
 pub fn names_one_twice(text: &str) -> bool {
     let mut seen = HashSet::new();
     !split_list(text).into_iter().all(|element| seen.insert(element))
@@ -197,7 +198,7 @@ fn throttled_replicas(list: &[String]) -> Result<(), Refusal> {
     Err(Refusal::Part(format!("[{}]", list.join(", ")), reason.to_owned()))
 }
 
-/// `latest`, `earliest`, or `by_duration:` and a duration that is not negative, such as PT1H.
+/// Accepts `latest`, `earliest`, or `by_duration:` with a non-negative duration such as PT1H.
 fn offset_reset(text: &str) -> Result<(), Refusal> {
     let duration = match text {
         "latest" | "earliest" => return Ok(()),
@@ -211,7 +212,7 @@ fn offset_reset(text: &str) -> Result<(), Refusal> {
     Err(Refusal::Whole(format!("Invalid value `{text}` for configuration {{name}}. {reason}")))
 }
 
-/// An ISO-8601 duration in milliseconds, such as `PT1H`.
+/// Parses an ISO-8601 duration such as `PT1H` into milliseconds.
 pub(super) fn duration_ms(text: &str) -> Option<i64> {
     let rest = text.strip_prefix('P')?;
     let (days, time) = match rest.split_once('T') {
@@ -227,7 +228,7 @@ pub(super) fn duration_ms(text: &str) -> Option<i64> {
     Some((days_ms + time_ms) as i64)
 }
 
-/// Numbers with their units, in this order; only seconds have fractions.
+/// Sums numbers with unit suffixes, which must be in the order of `units`. Only seconds may have a fraction.
 fn duration_fields(mut text: &str, units: &[(char, f64)]) -> Option<f64> {
     let (mut sum, mut next_unit) = (0.0, 0);
     while !text.is_empty() {
@@ -247,7 +248,7 @@ fn duration_fields(mut text: &str, units: &[(char, f64)]) -> Option<f64> {
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// The crates that log. A level for any other name would silence all the rest and say nothing.
+/// The crates that log. A directive for any other name would silently disable all logging.
 const LOGGING: [&str; 5] = ["barnabas", "broker", "controller", "protocol_codec", "storage"];
 
 fn log_levels(text: &str) -> Result<(), Refusal> {
@@ -268,7 +269,7 @@ fn log_levels(text: &str) -> Result<(), Refusal> {
     Err(Refusal::Whole("Not a log level or a list of per-module levels".to_owned()))
 }
 
-/// What `key` accepts, as a noun phrase that completes "allowed is ...".
+/// Describes the values that `key` accepts, as a noun phrase that follows "expected".
 pub fn allowed(key: &ConfigKey) -> String {
     let plain = match key.kind {
         Kind::Boolean => "true or false",
@@ -303,7 +304,7 @@ pub fn allowed(key: &ConfigKey) -> String {
     }
 }
 
-/// As it may be shown.
+/// Redacts secrets, like `Display`.
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -311,7 +312,7 @@ impl fmt::Debug for Value {
 }
 
 impl fmt::Display for Value {
-    /// The form in which `DescribeConfigs` shows the value; a secret shows as [`HIDDEN`].
+    /// Formats the value as DescribeConfigs does. A secret is written as [`HIDDEN`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Boolean(value) => write!(f, "{value}"),
@@ -324,7 +325,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A double as Java prints it: `0.5`, `100.0`, `1.7976931348623157E308`.
+/// Formats a double as Java does: `0.5`, `100.0`, `1.7976931348623157E308`.
 fn java_number(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 || (1e-3..1e7).contains(&size) {

@@ -1,5 +1,6 @@
-//! The JSON API behind the page. What it says and does is what [`crate::admin`] says and does, with the rights of who
-//! asks; names and shapes of the fields are an interface for programs, to which only is added.
+//! The JSON API of the web console. It exposes [`crate::admin`] with the permissions of the console user.
+//!
+//! The JSON format is a stable interface: fields may be added, but not renamed or removed.
 
 mod cluster;
 mod configs;

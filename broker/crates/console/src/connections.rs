@@ -1,9 +1,8 @@
-//! The connections of an HTTP listener.
+//! Accepts HTTP connections and limits their number.
 //!
-//! There is a bounded number of them, and nobody who keeps his keeps others out: who comes when all places are
-//! taken gets that of the oldest connection that is not being answered, of one that has asked nothing yet if there is
-//! any. Where all are being answered he waits for the first that is done. A head of a request that does not come in time
-//! ends its connection.
+//! At the limit, a new connection evicts the oldest one that is not being served, preferring those that have not sent a
+//! request yet. If all are being served, it waits for the first to finish. A connection is closed if its request
+//! headers do not arrive in time.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,19 +28,19 @@ use super::encrypted::{self, Door, Opened};
 
 pub(super) const CONNECTIONS_MAX: usize = 128;
 
-/// Longest time for the request line and the headers, also for the next ones on a connection that is kept.
+/// The timeout for the request line and headers. It also applies to later requests on a keep-alive connection.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 
-/// Longest request line and headers together.
+/// The size limit for the request line and headers together.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// Who has just come has this time to ask something before he gives way to others.
+/// A new connection cannot be evicted for this long, so that it has time to send a request.
 const NEW_FOR: Duration = Duration::from_millis(250);
 
-/// Wait after an accept that failed, which may be for lack of file descriptors.
+/// The backoff after a failed accept, which can mean that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The two ends of the connection that a request has come by. Addresses of IPv4 are written as such.
+/// The addresses of a request's connection. IPv4-mapped addresses are converted to IPv4.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ends {
     pub(super) browser: SocketAddr,
@@ -51,34 +50,34 @@ pub(super) struct Ends {
 
 #[derive(Debug, Default)]
 struct Connections {
-    /// In the order in which they give way, by the numbers in which they came.
+    /// Ordered by eviction priority, then by arrival.
     connected: Mutex<BTreeMap<(State, u64), Ended>>,
-    /// Somebody has gone, or has his answer.
+    /// Notified when a connection closes or changes its state.
     changed: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
-    /// It came then, and has asked nothing yet.
+    /// Accepted at this time, with no request yet.
     New(Instant),
     Idle,
-    /// It asks something with a body, which may never come.
+    /// The request has a body, which may never arrive.
     Sending,
-    /// It is being answered, and gives way to nobody.
+    /// A request is being served, so the connection cannot be evicted.
     Busy,
 }
 
-/// Dropped when the connection has to end.
+/// Dropping this closes the connection.
 type Ended = oneshot::Sender<Infallible>;
 
-/// A connection's place, as long as it is there.
+/// A connection's entry in `Connections`, released on drop.
 struct Place {
     connections: Arc<Connections>,
     state: Mutex<State>,
     number: u64,
 }
 
-/// Answers requests on `listener` for ever.
+/// Serves requests on `listener` forever.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, router: Router) {
     let connections = Arc::new(Connections::default());
     let door = tls.map(|tls| Arc::new(Door::new(tls)));
@@ -136,16 +135,16 @@ where
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_BYTES_MAX);
     // Otherwise hyper copies a body for TLS and drops it, which releases its charge in `RecordMemory` too early.
     http.writev(true);
-    // A peer that is slow, gone or no browser is no event of ours.
+    // Slow, disconnected and non-HTTP peers are not worth logging.
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
 
 impl Connections {
-    /// Finds a place for who comes.
+    /// Waits for a free slot for a new connection.
     async fn admit(self: &Arc<Self>, number: u64) -> (Place, oneshot::Receiver<Infallible>) {
         let (ended, ends) = oneshot::channel();
         while !self.has_room(Instant::now()) {
-            // Who was new when it was looked for one that gives way is not for ever.
+            // Poll as well, because no notification is sent when a grace period expires.
             let _either_way = timeout(NEW_FOR, self.changed.notified()).await;
         }
         let state = State::New(Instant::now());
@@ -153,7 +152,7 @@ impl Connections {
         (Place { connections: self.clone(), state: Mutex::new(state), number }, ends)
     }
 
-    /// Whether there is a place, perhaps because somebody has given way.
+    /// Returns whether a slot is free, evicting a connection if necessary.
     fn has_room(&self, now: Instant) -> bool {
         let mut connected = self.connected.lock();
         if connected.len() < CONNECTIONS_MAX {
@@ -173,7 +172,7 @@ impl Place {
     fn is_now(&self, state: State) {
         let before = std::mem::replace(&mut *self.state.lock(), state);
         let mut connected = self.connections.connected.lock();
-        // Without an entry it has been told to go.
+        // There is no entry if the connection was evicted.
         if let Some(ended) = connected.remove(&(before, self.number)) {
             connected.insert((state, self.number), ended);
             self.connections.changed.notify_one();
@@ -214,12 +213,12 @@ mod tests {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request).await.unwrap();
         let mut answer = Vec::new();
-        // A server that closes with unread bytes may reset the connection after its answer.
+        // A server that closes with unread bytes may reset the connection after its response.
         let _ = stream.read_to_end(&mut answer).await;
         String::from_utf8(answer).unwrap()
     }
 
-    /// As a penetration test had it: 64 silent connections, and no metrics for ten seconds.
+    /// Regression test: in a penetration test, 64 idle connections blocked metrics for ten seconds.
     #[tokio::test]
     async fn silent_connections_keep_nobody_out() {
         let address = listen().await;
@@ -237,7 +236,7 @@ mod tests {
         );
     }
 
-    /// As a load test had it: 500 at once, and 372 of them without an answer.
+    /// Regression test: in a load test, 372 of 500 concurrent requests got no response.
     #[tokio::test]
     async fn who_is_being_answered_does_not_give_way() {
         let (release, begun) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));

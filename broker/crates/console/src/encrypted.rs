@@ -1,6 +1,6 @@
-//! HTTPS: the TLS of Kafka's listeners below HTTP, with the keys and certificates that the `ssl.*` settings name.
+//! HTTPS, using the same TLS implementation and `ssl.*` configs as the Kafka listeners.
 //!
-//! Who types an address without `https://` is sent on to the encrypted one.
+//! Plain HTTP requests are redirected to `https://`.
 
 use std::io;
 use std::pin::Pin;
@@ -17,10 +17,10 @@ use broker_transport::tls::handshake::{HandshakeError, Handshakes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// The first byte of every TLS connection. No request begins with it.
+/// The first byte of every TLS connection. No HTTP request starts with it.
 const HANDSHAKE: u8 = 22;
 
-/// Where connections of an HTTPS listener come in.
+/// Accepts the connections of an HTTPS listener.
 #[derive(Debug)]
 pub(super) struct Door {
     tls: Arc<ServerTls>,
@@ -32,7 +32,7 @@ pub(super) enum Opened {
     Plain(TcpStream),
 }
 
-/// An encrypted connection as HTTP writes to it.
+/// Adapts a TLS stream to `AsyncRead` and `AsyncWrite`.
 pub(super) struct Encrypted(Box<TlsStream>);
 
 impl Door {
@@ -40,7 +40,7 @@ impl Door {
         Self { tls, handshakes: Handshakes::default() }
     }
 
-    /// Lets a browser in that has ten seconds for what it has to say.
+    /// Runs the TLS handshake within a ten-second deadline, unless the client sends plain HTTP.
     pub(super) async fn open(&self, stream: TcpStream) -> Result<Opened, HandshakeError> {
         let mut patience = Patience::default();
         let mut first = [HANDSHAKE];
@@ -54,7 +54,7 @@ impl Door {
     }
 }
 
-/// Answers every request with the same address behind `https://`.
+/// Returns a router that redirects every request to its `https://` URL.
 pub(super) fn sent_on() -> Router {
     Router::new().fallback(async |uri: Uri, headers: HeaderMap| -> Response {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
@@ -70,7 +70,7 @@ pub(super) fn sent_on() -> Router {
 }
 
 impl Encrypted {
-    /// Waits until the socket has all that is encrypted.
+    /// Waits until all encrypted data is written to the socket.
     fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.0.flush()? {
             ready!(self.0.socket().poll_write_ready(cx))?;

@@ -1,7 +1,7 @@
-//! How whoever uses the page gets in at this node's own Kafka listener: the page has no powers that he has not.
+//! Connects console users to this node's own Kafka listener, so that the console has only their permissions.
 //!
-//! Where no listener asks for a proof, neither does the page. Where one does, the page asks for a password, though
-//! another may be open: that one is for a network of its own, and the page may be reached from elsewhere.
+//! The console requires a login if any listener requires authentication. An open listener next to it is presumably for
+//! a private network, while the console may be reachable from elsewhere.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -16,20 +16,20 @@ use broker_security::tls::{ClientTls, TlsError};
 use broker_server::broker::Broker;
 use controller::image::MetadataImage;
 
-/// Where the page gets in.
+/// How the web console authenticates, and on which listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Entrance {
-    /// At this listener, without a word.
+    /// No authentication.
     Open(Endpoint),
-    /// At this listener, with user and password.
+    /// A user name and password.
     Login(Endpoint),
-    /// At this listener, with a token of an identity provider.
+    /// An OAuth token from an identity provider.
     Token(Endpoint),
-    /// Everywhere a certificate is asked for.
+    /// The console is unavailable, because authentication requires a client certificate.
     Closed,
 }
 
-/// Why there is no way in.
+/// The reason why the console cannot connect to the cluster.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoEntrance {
     #[error("this node is not serving clients yet")]
@@ -40,14 +40,14 @@ pub(super) enum NoEntrance {
     Cluster(#[from] ClusterError),
 }
 
-/// Mechanisms by which a user and a password are enough, the best first.
+/// The password-based mechanisms, in order of preference.
 const BY_PASSWORD: [SaslMechanism; 3] =
     [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain];
 
 impl Entrance {
     pub(super) fn of(config: &BrokerConfig) -> Self {
         let listeners = &config.listeners;
-        // By this one other brokers are reached too.
+        // Prefer the inter-broker listener, because the other brokers have it too.
         let is_best = |endpoint: &&Endpoint| endpoint.name == listeners.inter_broker;
         let best = listeners.bound.iter().filter(is_best);
         let others = listeners.bound.iter().filter(|endpoint| !is_best(endpoint));
@@ -89,8 +89,8 @@ fn has(config: &BrokerConfig, listener: &str, wanted: SaslMechanism) -> bool {
     sasl.is_some_and(|sasl| sasl.mechanisms.iter().any(|one| one.mechanism == wanted))
 }
 
-/// By which mechanism a user logs in at a listener: one for which he has a password in the metadata, or the last
-/// one, whose passwords may stand elsewhere.
+/// Chooses a user's SASL mechanism: the first for which the user has SCRAM credentials, or else the last enabled one,
+/// whose passwords may be stored elsewhere.
 pub(super) fn mechanism(
     config: &BrokerConfig,
     image: &MetadataImage,
@@ -109,8 +109,8 @@ pub(super) fn mechanism(
     enabled.iter().copied().find(has).or(enabled.last().copied())
 }
 
-/// Connects to the cluster by this node's own listener. `reached_at` is the address at which the browser has reached
-/// this node: who comes from elsewhere finds only listeners that he could reach himself.
+/// Connects to the cluster through this node's own listener. `local_ip` is the address that the browser connected to,
+/// so a remote user gets access only to listeners that are reachable directly.
 pub(super) async fn enter(
     broker: &Broker,
     listener: &Endpoint,
@@ -132,8 +132,7 @@ pub(super) async fn enter(
     };
     let is_alone = is_alone(broker);
     let (address, route) = match &tls {
-        // Other brokers are sent the password too: they show a certificate for the name that they advertise, and so
-        // does this one.
+        // Other brokers also receive the password, so verify all certificates against the advertised names.
         Some(_) if !is_alone => (advertised, Route::Advertised),
         _ => (here.clone(), Route::Mapped([(advertised, here)].into())),
     };
@@ -143,13 +142,13 @@ pub(super) async fn enter(
     Ok(Cluster::connect(&[Seed { address, security }], route, client).await?)
 }
 
-/// Whether nobody but this node answers for the cluster.
+/// Returns whether this node is the only registered broker.
 pub(super) fn is_alone(broker: &Broker) -> bool {
     broker.image().brokers.iter().count() == 1
 }
 
-/// The node's own certificate would make the visitor the node. Where it is alone nobody but itself answers, and it
-/// need not convince itself.
+/// Builds the client TLS config without the keystore, which would authenticate the user as this node. A single broker
+/// only connects to itself, so it skips certificate verification.
 fn connects(settings: TlsConfig, is_alone: bool) -> Result<ClientTls, TlsError> {
     let settings = TlsConfig { keystore: None, ..settings };
     if is_alone { ClientTls::of_anybody(&settings) } else { ClientTls::open(&settings) }
@@ -158,7 +157,7 @@ fn connects(settings: TlsConfig, is_alone: bool) -> Result<ClientTls, TlsError> 
 fn host(listener: &Endpoint, reached_at: IpAddr) -> String {
     let is_any = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
     match reached_at {
-        // Who is on this machine reaches all its addresses.
+        // A local user can reach all addresses of this machine.
         local if local.is_loopback() && !is_any => listener.host.clone(),
         local if local.is_loopback() => Ipv4Addr::LOCALHOST.to_string(),
         other => other.to_string(),

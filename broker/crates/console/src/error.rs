@@ -1,4 +1,4 @@
-//! Why there is no answer, in a sentence for whoever looks at the page, and in JSON for programs.
+//! API errors: an HTTP status and a JSON body with a human-readable message.
 
 use axum::Json;
 use axum::body::to_bytes;
@@ -9,7 +9,7 @@ use broker_common::logging::truncated;
 use protocol_codec::ErrorCode;
 use serde_json::json;
 
-/// What axum itself says of a request that it cannot read is never longer.
+/// An upper bound for the length of axum's own rejection messages.
 const SENTENCE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl ApiError {
 }
 
 impl From<ClusterError> for ApiError {
-    /// 502 and 503 say that the same may succeed later: the page tries again by itself.
+    /// Transient errors map to 502 and 503, which the console retries automatically.
     fn from(error: ClusterError) -> Self {
         let status = match &error {
             ClusterError::NoSuchBroker(_) => StatusCode::NOT_FOUND,
@@ -63,7 +63,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// Puts into the same form what was refused before anybody of ours has seen it.
+/// Converts axum's own error responses to the JSON format of `ApiError`.
 pub(super) async fn in_json(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));

@@ -1,8 +1,8 @@
-//! Which browsers are answered: those that show this node's own page.
+//! Protects the web console against cross-site request forgery and DNS rebinding.
 //!
-//! Another site cannot read answers, but could have a visitor's browser send requests, or point a name of its own at
-//! this address and pass for the page itself (DNS rebinding). So a request has to come from the page, by a name that
-//! is this node's. Programs say neither where they come from nor need to.
+//! Another site cannot read responses, but it could make a user's browser send requests, or point its own DNS name at
+//! this address to appear same-origin. A request must therefore come from the console and use one of this node's host
+//! names. Non-browser clients send no origin headers and do not need to.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use broker_server::broker::Broker;
 
 use super::error::ApiError;
 
-/// The page has all that it needs from here, and nobody puts it into a frame.
+/// The console loads resources only from its own origin and cannot be framed.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
      img-src 'self' data:; connect-src 'self'; form-action 'none'; frame-ancestors 'none'; \
      base-uri 'none'";
@@ -42,7 +42,7 @@ pub(super) async fn guard(
     response
 }
 
-/// Why a request is not answered, if it is not.
+/// Returns the reason to reject a request, if there is one.
 fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let reached_by = text(header::HOST).unwrap_or_default();
@@ -53,14 +53,14 @@ fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
         ));
     }
     let is_ours = match text(header::HeaderName::from_static("sec-fetch-site")) {
-        // What the page asks, and what somebody types or has bookmarked.
+        // A request from the console, the address bar or a bookmark.
         Some("same-origin" | "none") => true,
-        // Somebody has followed a link. A form that changes something names its origin, a link does not.
+        // Allow links from other sites. Unlike a form that changes state, a link sends no `Origin`.
         Some(_) => {
             text(header::HeaderName::from_static("sec-fetch-mode")) == Some("navigate")
                 && text(header::ORIGIN).is_none()
         }
-        // Browsers do not say it to http://, but say the other when something is to change.
+        // Over plain HTTP, browsers omit `Sec-Fetch-Site` but send `Origin` with requests that change state.
         None => text(header::ORIGIN)
             .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, at)| at == reached_by)),
     };
@@ -74,7 +74,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Whoever rebinds a name has one that the attacker owns: no address, and none of these.
+/// Returns whether `host` is an IP address or a name of this node. DNS rebinding needs a name the attacker owns.
 fn is_own(host: &str, config: &BrokerConfig) -> bool {
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     let advertised = config.listeners.advertised.iter().map(|endpoint| &endpoint.host);
@@ -133,7 +133,7 @@ mod tests {
         }
         for other in [
             ("sec-fetch-site", "cross-site"),
-            // Another port of this machine is the same site to a browser.
+            // Browsers treat another port on the same host as same-site.
             ("sec-fetch-site", "same-site"),
             ("origin", "http://localhost:3000"),
             ("origin", "null"),

@@ -1,17 +1,17 @@
-//! What a node serves over HTTP (`barnabas.http.listeners`): its metrics, how it is, and the page.
+//! The HTTP server (`barnabas.http.listeners`): metrics, health checks and the web console.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `connections.rs`, `encrypted.rs` | connections: how many, for how long, who gives way; TLS below them |
-//! | `probes.rs` | `/metrics`, `/healthz`, `/readyz`: for programs, open to everybody |
-//! | `guard.rs` | which browsers the page and its API answer |
-//! | `entrance.rs`, `visitor.rs`, `sessions.rs` | who asks, and how he gets in at a Kafka listener |
+//! | `connections.rs`, `tls.rs` | connection limits, timeouts and eviction; TLS |
+//! | `probes.rs` | the unauthenticated `/metrics`, `/healthz` and `/readyz` endpoints |
+//! | `guard.rs` | host and origin checks for the web console and its API |
+//! | `auth.rs`, `user.rs`, `sessions.rs` | authentication of console users against a Kafka listener |
 //! | `limits.rs` | limits on request bodies and on each user's requests in progress |
-//! | `schemas.rs` | records with a schema as JSON |
+//! | `schemas.rs` | conversion of schema-encoded records to JSON |
 //! | `record_memory.rs` | the memory limits for requests that read records |
-//! | `error.rs` | why there is no answer |
-//! | `api.rs` and below | the JSON API: what a visitor's cluster says, by `crate::admin` |
-//! | `page.rs` and below | the files of the page, which knows this node by the API alone |
+//! | `error.rs` | error responses |
+//! | `api.rs` and below | the JSON API, built on `crate::admin` |
+//! | `page.rs` and below | the static files of the web console, which uses only the JSON API |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod api;
@@ -46,7 +46,7 @@ use self::record_memory::RecordMemory;
 use self::schemas::Schemas;
 use self::visitor::Visitors;
 
-/// What handlers are given. All listeners of a node share it, so that who is logged in at one is at the others.
+/// The state shared by all HTTP listeners of a node, so that a session is valid on all of them.
 #[derive(Clone, Debug)]
 pub struct Site {
     broker: Arc<Broker>,
@@ -57,6 +57,7 @@ pub struct Site {
 }
 
 impl Site {
+    /// Creates the HTTP state for a node.
     pub fn new(broker: Arc<Broker>) -> Self {
         let schemas = Schemas::new(broker.config().http.registry.as_ref());
         let visitors = Visitors::new(broker.clone());
@@ -72,7 +73,7 @@ impl Site {
     }
 }
 
-/// Answers on `listener` for ever, with `tls` where it speaks that.
+/// Serves HTTP on `listener` forever, or HTTPS if `tls` is set.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, site: Site) {
     connections::serve(listener, tls, router(site)).await;
 }

@@ -11,15 +11,15 @@ use tokio::net::TcpListener;
 
 use crate::{Site, serve};
 
-/// Opens the listeners for metrics and the page, and returns where they are. The default one may be taken by
-/// another node on this machine: then this one has none.
+/// Starts the listeners for metrics and the web console, and returns their URLs. If the default port is in use, for
+/// example by another node on this machine, the node runs without them.
 pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError> {
     let HttpConfig { listeners, is_asked_for, .. } = broker.config().http.clone();
     let site = Site::new(broker.clone());
     let mut addresses = Vec::new();
     for Endpoint { name, host, port } in listeners {
         let bound = if host.is_empty() {
-            // Every address: of IPv6 and IPv4 or, where IPv6 is switched off, of IPv4.
+            // Bind all IPv6 and IPv4 addresses, or only IPv4 if IPv6 is disabled.
             let any = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
             TcpListener::bind(&any[..] as &[SocketAddr]).await
         } else {
@@ -30,7 +30,7 @@ pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError>
         let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));
         match bound {
             Ok((bound_at, listener)) => {
-                // Where it is reached by every address, this is the one that works here.
+                // A wildcard address is reported as localhost, which works from this machine.
                 let local = format!("localhost:{}", bound_at.port());
                 let is_any = bound_at.ip().is_unspecified();
                 let place = if is_any { local } else { bound_at.to_string() };

@@ -1,6 +1,6 @@
-//! The page itself: a few files in the binary, in the languages of browsers, without anything from elsewhere.
+//! The static files of the web console, embedded in the binary. They have no external dependencies.
 //!
-//! They name each other and the API by relative addresses, so that a proxy may have them below any path.
+//! All URLs are relative, so a reverse proxy can serve the console under any path.
 
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
@@ -56,7 +56,7 @@ fn file(name: &str) -> impl IntoResponse + use<> {
             (StatusCode::NOT_FOUND, "text/plain", lost)
         }
     };
-    // They change with the binary only, but a browser would not know when that does.
+    // The files change only with the binary, but a browser cannot detect an upgrade without revalidating.
     (status, [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-cache")], content)
 }
 
@@ -64,7 +64,7 @@ fn file(name: &str) -> impl IntoResponse + use<> {
 mod tests {
     use super::*;
 
-    /// The page works offline and behind any proxy: what it names is here, and named by a relative address.
+    /// The console must work offline and behind any proxy, so every reference is relative and embedded.
     #[test]
     fn the_page_has_all_that_it_needs() {
         let size: usize = FILES.iter().map(|(.., content)| content.len()).sum();

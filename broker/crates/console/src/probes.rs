@@ -1,4 +1,4 @@
-//! What programs ask: Prometheus, load balancers, whoever restarts what does not live.
+//! Endpoints for Prometheus, load balancers and liveness probes.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,12 +14,12 @@ pub(super) async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoRespo
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text)
 }
 
-/// It lives. Who restarts what does not must not hit a node that merely waits for others.
+/// The liveness probe. It always succeeds, so that a node is not restarted while it waits for other nodes.
 pub(super) async fn health() -> &'static str {
     "alive\n"
 }
 
-/// Whether it serves clients or, if it is only a controller, follows a quorum that has a leader.
+/// The readiness probe. A broker is ready when it serves clients, and a controller when its quorum has a leader.
 pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, &'static str) {
     let is_inactive = || match broker.image().brokers.get(broker.node_id()) {
         Some(registered) => !registered.is_active(),

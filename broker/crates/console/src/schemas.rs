@@ -1,7 +1,6 @@
-//! Keys and values that were written with a schema, as JSON, where a registry is known (`barnabas.http.registry.url`).
+//! Decodes schema-encoded keys and values to JSON if `barnabas.http.registry.url` is set.
 //!
-//! Nobody waits long for a registry that does not answer: what is not known in time is shown as it is, and perhaps as
-//! JSON the next time.
+//! If the schema registry is slow, the data is shown undecoded, and a later request may find the schema cached.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,10 +12,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-/// How long whoever looks at records waits for their schemas.
+/// How long a request for records waits for schemas.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A schema that could not be had is asked for again after this time.
+/// A failed schema lookup is retried after this time.
 const FAILURES_KEPT: Duration = Duration::from_secs(30);
 
 /// The memory for decoding one key or value. The lock on the registry allows only one at a time.
@@ -33,13 +32,13 @@ struct Known {
     failures_since: Instant,
 }
 
-/// What has become of a key or a value.
+/// The result of decoding a key or value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Read {
     Json(Part),
-    /// It has a schema, and cannot be read: why.
+    /// The data has a schema but cannot be decoded, for this reason.
     Unreadable(String),
-    /// It has none, as far as is known.
+    /// The data has no known schema.
     Plain,
 }
 

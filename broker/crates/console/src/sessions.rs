@@ -1,4 +1,4 @@
-//! Who is logged in at the page: each has connections of his own, on which Kafka's listener knows him.
+//! Web console sessions. Each session has its own Kafka connections, authenticated as its user.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 const SESSIONS_MAX: usize = 200;
 
-/// A session ends when nothing was asked in it for so long.
+/// A session expires after this time without requests.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
 
 type BySecret = HashMap<String, (Instant, Session)>;
@@ -19,13 +19,13 @@ type BySecret = HashMap<String, (Instant, Session)>;
 pub(super) struct Session {
     pub(super) user: String,
     pub(super) cluster: Cluster,
-    /// When it began there was one node, whose certificate nobody had to check.
+    /// The cluster had a single broker at login, so the session does not verify certificates.
     pub(super) was_alone: bool,
-    /// What was shown at the login is good until then. None: for ever.
+    /// When the login's credentials expire. `None` if they do not.
     pub(super) ends_at: Option<Instant>,
 }
 
-/// The sessions, by the secret that a browser shows.
+/// The sessions, keyed by the secret in their cookie.
 #[derive(Debug, Default)]
 pub(super) struct Sessions(Mutex<BySecret>);
 
@@ -68,7 +68,7 @@ fn oldest_of_largest_user<'a>(
     oldest.map(|(secret, _, _)| secret)
 }
 
-/// With a session end its connections, which would be made again for ever.
+/// Drops expired sessions, which closes connections that would otherwise reconnect forever.
 fn end_old(sessions: &mut BySecret, now: Instant) {
     sessions.retain(|_, (used, session)| {
         let is_over = session.ends_at.is_some_and(|end| end <= now);

@@ -1,4 +1,4 @@
-//! Who asks the API, and what he asks with: a cluster as Kafka's listener shows it to him.
+//! Authenticates console users and gives each a cluster client with that user's permissions.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,10 +28,10 @@ use super::entrance::{self, Entrance, NoEntrance};
 use super::error::ApiError;
 use super::sessions::{Session, Sessions};
 
-/// Memory for answers that are being read for the page, all visitors together.
+/// The memory budget for Kafka responses, shared by all console users.
 const MEMORY: u64 = 64 << 20;
 
-/// A refused login is answered after so long, whoever it was: how long it takes shall not tell who exists.
+/// Every failed login takes this long, so that timing does not reveal which users exist.
 const REFUSED_AFTER: Duration = Duration::from_secs(1);
 
 /// Each login hashes a password and opens a Kafka connection for an unauthenticated client. Further logins wait.
@@ -40,47 +40,47 @@ const CONCURRENT_LOGINS_MAX: usize = 4;
 /// The name of a failed login is shortened, so that truncation of the log line does not remove the reason.
 const LOGGED_USER_CHARS_MAX: usize = 100;
 
-/// What the page knows of its visitors.
+/// The sessions and cluster clients of all console users.
 #[derive(Debug)]
 pub(super) struct Visitors {
     broker: Arc<Broker>,
     client: ClientConfig,
-    /// For those who need no login, by the address at which they have reached this node, and whether it was alone.
+    /// Clients for anonymous access, keyed by the local address and whether the cluster had a single broker.
     open: Mutex<HashMap<(IpAddr, bool), Cluster>>,
     sessions: Sessions,
     logins: Semaphore,
 }
 
-/// Somebody who was let in.
+/// An authenticated or anonymous console user.
 #[derive(Clone, Debug)]
 pub(super) struct Visitor {
     pub(super) cluster: Cluster,
-    /// None: nobody is asked who he is.
+    /// `None` if the console requires no login.
     pub(super) user: Option<String>,
 }
 
-/// The same, who may change things.
+/// The cluster client of a console user with write access.
 #[derive(Clone, Debug)]
 pub(super) struct Editor(pub(super) Cluster);
 
-/// How somebody stands to this node who may not have been let in yet.
+/// The login status of a client, which may be unauthenticated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Standing {
     login: Login,
-    /// It takes the token of an identity provider instead of a user and a password.
+    /// The login takes an OAuth token instead of a user name and password.
     by_token: bool,
     user: Option<String>,
-    /// As far as the page is concerned; the cluster may forbid it.
+    /// Whether the console allows changes. ACLs may still deny them.
     may_change: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Login {
-    /// Nobody needs one.
+    /// No login is required.
     None,
     Needed,
-    /// There is no way in for people.
+    /// No listener accepts a password or token.
     Impossible,
 }
 
@@ -110,14 +110,14 @@ impl Visitors {
         Standing { login, by_token, may_change: user.is_some() || self.all_may_change(), user }
     }
 
-    /// Whether people may change things without a login.
+    /// Returns whether anonymous users may make changes.
     fn all_may_change(&self) -> bool {
         self.broker.config().http.takes_changes
     }
 
     fn session(&self, headers: &HeaderMap, ends: Ends) -> Option<Session> {
         let session = self.sessions.find(secret(headers, ends)?, Instant::now())?;
-        // Nodes that have come since must show whom they are before they are sent a password.
+        // Brokers that joined later must present a verified certificate before they receive the password.
         (!session.was_alone || entrance::is_alone(&self.broker)).then_some(session)
     }
 
@@ -155,8 +155,8 @@ impl Visitors {
         Ok(Visitor { cluster, user: None })
     }
 
-    /// Logs somebody in, by the listener that would take him as a Kafka client. Returns the cookie that says so. Where
-    /// tokens are taken the password is one, and says who he is.
+    /// Authenticates a user at the Kafka listener and returns the session cookie. For OAuth, `password` is the token,
+    /// which also determines the user name.
     pub(super) async fn log_in(
         &self,
         ends: Ends,
@@ -242,7 +242,7 @@ fn subject_claim<'a>(config: &'a BrokerConfig, listener: &str) -> &'a str {
     }
 }
 
-/// Cookies belong to a host, whatever its port: nodes on one machine must not end each other's sessions.
+/// Cookies are scoped to a host, not a port, so the name includes the port to keep nodes on one machine apart.
 fn cookie(ends: Ends) -> String {
     format!("barnabas-{}", ends.here.port())
 }

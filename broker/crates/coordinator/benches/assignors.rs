@@ -1,9 +1,9 @@
-//! How long the broker needs to assign partitions, and how many move when a member comes or goes.
+//! Measures the time to compute a group assignment, and how many partitions move when a member joins.
 //!
 //!     cargo bench -p broker --bench assignors [-- MEMBERS PARTITIONS]
 //!
-//! 1,000 of each unless told otherwise, in ten topics; with equal subscriptions, and with every member
-//! subscribed to another half of the topics.
+//! The default is 1,000 members and 1,000 partitions in ten topics. Each assignor runs with equal subscriptions, and
+//! with each member subscribed to a different half of the topics.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
 
@@ -60,7 +60,7 @@ fn timed(assignor: Assignor, group: &Group) -> (f64, Assignment) {
     (times[ROUNDS / 2], assignor.assign(group))
 }
 
-/// How many partitions the member does not keep.
+/// Returns the number of partitions that the member loses.
 fn lost(member: &Member, now: &Partitions) -> usize {
     let none = BTreeSet::new();
     let gone = |(topic, held): (&Uuid, &BTreeSet<i32>)| {
@@ -76,7 +76,7 @@ fn group(members: usize, partitions: usize, is_mixed: bool) -> Group {
     let topic = Topic { partition_count, ..Topic::default() };
     let all: Arc<BTreeSet<_>> = Arc::new((0..TOPICS).map(id).collect());
     let member = |number: usize| {
-        // Neighbours differ, and each topic has half of the members.
+        // Consecutive members differ, and half of the members subscribe to each topic.
         let has = |topic: &u8| (number >> (topic % 5)) & 1 == usize::from(*topic >= 5);
         let half = || Arc::new((0..TOPICS).filter(has).map(id).collect());
         let topics = if is_mixed { half() } else { all.clone() };

@@ -1,21 +1,19 @@
-//! The group coordinator: groups of all protocols and committed offsets, kept in `__consumer_offsets`.
+//! The group coordinator: groups of all protocols and their committed offsets, stored in `__consumer_offsets`.
 //!
-//! - [`machine`]: the state machine of one partition, pure; [`event`] goes in and comes out,
-//!   [`record`] is what it writes and replays
-//! - [`kind`]: a group of any kind, as what does not speak its protocol sees it
-//! - [`classic`]: the classic group protocol, one file for each operation
-//! - [`modern`]: what the newer protocols have in common; [`consumer`]: that of KIP-848;
-//!   [`streams`]: that of Kafka Streams (KIP-1071)
-//! - [`share`]: share groups
+//! - [`machine`]: the pure state machine of one partition, with its [`event`] and [`record`] types
+//! - [`kind`]: the protocol-independent interface of a group
+//! - [`classic`]: the classic group protocol, one file per operation
+//! - [`modern`]: code shared by KIP-848 style groups: [`consumer`], [`streams`] (KIP-1071) and [`share`] (KIP-932)
 //! - [`offsets`]: committed offsets
-//! - [`assignor`]: who gets which partitions, where the broker decides that
-//! - [`pattern`]: which topics a subscription by pattern means; [`order`]: asking both
-//! - [`describe`]: what administrators see and delete; [`described`]: what descriptions have in common
-//! - [`api`]: what the handlers call; [`follow`]: what the metadata's changes mean here
-//! - [`size`]: the memory of a group; [`charges`]: which principal pays for it
-//! - [`view`]: what metrics see of the groups
+//! - [`assignor`]: server-side partition assignors
+//! - [`pattern`]: regex subscriptions
+//! - [`background_task`]: runs assignors and regex matching outside the state machine
+//! - [`describe`]: describing, listing and deleting groups; [`described`]: code shared by the describe APIs
+//! - [`api`]: entry points for the request handlers; [`follow`]: reactions to metadata changes
+//! - [`size`]: the memory use of a group; [`charges`]: the principal that it is charged to
+//! - [`view`]: group state for metrics
 //!
-//! Around the machine is what every coordinator has: [`crate::coordinator`].
+//! The state machine runs in the runtime of [`crate::coordinator`].
 
 mod api;
 pub mod assignor;
@@ -57,10 +55,10 @@ use self::metrics::GroupMetrics;
 use crate::runtime::CoordinatorRuntime;
 use crate::runtime::budget::StateBudget;
 
-/// All groups of this broker.
+/// The group coordinator of this broker.
 pub type GroupCoordinator = CoordinatorRuntime<machine::Machine>;
 
-/// The settings of the coordinator; `Default` is Kafka's.
+/// The config of the group coordinator. `Default` gives Kafka's defaults.
 #[derive(Debug, Clone)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`
@@ -79,21 +77,21 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_interval_ms: i64,
-    /// `offsets.topic.num.partitions`: what the topic is created with.
+    /// `offsets.topic.num.partitions`; used only to create the topic.
     pub offsets_topic_partitions: i32,
-    /// Largest batch that the internal topic takes (`message.max.bytes`).
+    /// The maximum batch size of the internal topic (`message.max.bytes`).
     pub record_bytes_max: usize,
     pub consumer: ConsumerConfig,
     pub streams: StreamsConfig,
     pub share: ShareMembersConfig,
-    /// No setting: where all machines of this coordinator count what they do.
+    /// The counters shared by all state machines of this coordinator.
     pub metrics: Arc<GroupMetrics>,
     /// The memory limit that all coordinators share. The constructors set no limit.
     pub budget: Arc<StateBudget>,
 }
 
 impl GroupConfig {
-    /// The broker's settings.
+    /// Builds the config from the broker config.
     pub fn new(broker: &BrokerConfig) -> Self {
         let (groups, offsets) = (&broker.groups, &broker.offsets);
         let as_i32 = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);

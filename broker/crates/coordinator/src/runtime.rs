@@ -1,18 +1,18 @@
-//! What every coordinator is made of: the state of many ids, kept as records in the partitions of an
-//! internal topic, served by whoever leads the partition.
+//! The runtime shared by the group, transaction and share coordinators. State is stored as records in the partitions of
+//! an internal topic, and the leader of a partition serves its IDs.
 //!
-//! - [`machine`]: what a kind of coordinator brings along: a state machine without I/O
-//! - [`shard`]: one machine with its partition: batching, waiting for durability
-//! - [`queue`]: what a shard has yet to write
-//! - [`runtime`]: all shards of this broker and the one timer task; [`shared`] is its state
-//! - [`loading`]: which partitions are loaded when; [`load`]: how
-//! - [`follow`]: what the metadata's changes mean here
-//! - [`timer`]: timers as data; [`partition`]: which partition keeps an id
+//! - [`machine`]: the I/O-free state machine that each coordinator implements
+//! - [`shard`]: one state machine with its partition, write batching and commit tracking
+//! - [`queue`]: the pending writes of a shard
+//! - [`runtime`]: all shards of this broker and the timer task; [`shared`] is its state
+//! - [`loading`]: schedules partition loads; [`load`] replays one partition
+//! - [`leadership`]: reacts to metadata changes
+//! - [`timer`]: timers as data; [`partition`]: maps an ID to its partition
 //! - [`budget`]: the memory limit for the state of all coordinators
-//! - [`log`]: what the shards need of the partition's log
+//! - [`log`]: the log interface that shards use
 //!
-//! Invariants: no reply leaves before the records that it rests on are committed. Only replaying a
-//! record changes what a restart would find. No task for an id; one timer.
+//! Invariants: no response is sent before the records that it depends on are committed. Persistent state changes only
+//! by replaying a record. There is one timer task, and no task per ID.
 
 pub mod budget;
 pub mod coordinator;

@@ -1,16 +1,14 @@
-//! The transaction coordinator: who produces under a transactional id, and what becomes of its
-//! transactions, kept in `__transaction_state`.
+//! The transaction coordinator: the producer and transaction state of each transactional ID, stored in
+//! `__transaction_state`. It runs in the runtime of [`crate::coordinator`].
 //!
-//! - [`machine`]: the state machine of one partition, pure: all that is decided
-//! - [`api`]: what the handlers call
-//! - [`verification`]: what leaders ask before they append the first batch of a transaction
-//! - [`holding`]: saying who keeps a group from its offsets
-//! - [`markers`]: telling the leaders of all partitions how a transaction has ended
+//! - [`machine`]: the pure state machine of one partition
+//! - [`api`]: entry points for the request handlers
+//! - [`verification`]: the check that leaders make before a transaction's first batch (KIP-890)
+//! - [`blocked_readers`]: reports consumers and groups that an open transaction blocks
+//! - [`markers`]: sends transaction markers to the partition leaders
 //!
-//! Around the machine is what every coordinator has: [`crate::coordinator`].
-//!
-//! Where Kafka answers CONCURRENT_TRANSACTIONS because the last transaction is being finished, and the
-//! client sleeps, the request waits here, for [`machine::MARKER_WAIT_MS`] at most.
+//! Kafka returns `CONCURRENT_TRANSACTIONS` while the previous transaction is completing, and the client backs off. Here
+//! the request waits instead, for at most [`machine::MARKER_WAIT_MS`].
 
 pub mod api;
 pub mod machine;
@@ -25,10 +23,10 @@ pub use self::machine::{event, state, view};
 use crate::runtime::CoordinatorRuntime;
 use crate::runtime::budget::StateBudget;
 
-/// All transactional ids of this broker.
+/// The transaction coordinator of this broker.
 pub type TransactionCoordinator = CoordinatorRuntime<machine::Machine>;
 
-/// The settings of the coordinator.
+/// The config of the transaction coordinator.
 #[derive(Debug, Clone)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`
@@ -43,18 +41,18 @@ pub struct TransactionConfig {
     pub id_expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
     pub cleanup_interval_ms: i64,
-    /// `transaction.state.log.num.partitions`: what the topic is created with.
+    /// `transaction.state.log.num.partitions`; used only to create the topic.
     pub topic_partitions: i32,
-    /// Largest batch that the internal topic takes (`message.max.bytes`).
+    /// The maximum batch size of the internal topic (`message.max.bytes`).
     pub record_bytes_max: usize,
-    /// The last epoch that a producer is given before it gets another id; few in tests.
+    /// The highest producer epoch before a new producer ID is assigned. Tests lower it.
     pub epoch_last: i16,
     /// The memory limit that all coordinators share. [`TransactionConfig::new`] sets no limit.
     pub budget: Arc<StateBudget>,
 }
 
 impl TransactionConfig {
-    /// The broker's settings.
+    /// Builds the config from the broker config.
     pub fn new(broker: &BrokerConfig) -> Self {
         let config = &broker.transactions;
         Self {

@@ -1,5 +1,4 @@
-//! Mistakes in the set-up of a secured node that show only later, or never: each is said at the start, with
-//! the line that mends it.
+//! Startup warnings about security misconfigurations that would otherwise show up late or never. Each includes the fix.
 
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
@@ -11,14 +10,14 @@ use controller::image::security::ScramImage;
 
 use super::tls::NodeTls;
 
-/// A listener by which nodes speak to each other, and who this node is there.
+/// A listener that nodes use to connect to each other, and this node's principal on it.
 #[derive(Debug)]
 struct Introduction<'a> {
     listener: &'a str,
     principal: Principal,
 }
 
-/// What to tell about this configuration, in a cluster with these users.
+/// Returns the security warnings for a configuration, given the cluster's SCRAM users.
 pub fn advice(config: &BrokerConfig, tls: &NodeTls, scram: &ScramImage) -> Vec<String> {
     let mut advice: Vec<String> =
         config.listeners.bound.iter().filter_map(|one| readable(config, one)).collect();
@@ -33,7 +32,7 @@ pub fn advice(config: &BrokerConfig, tls: &NodeTls, scram: &ScramImage) -> Vec<S
     advice
 }
 
-/// PLAIN sends the password itself.
+/// Warns about SASL/PLAIN without TLS, which sends passwords in cleartext.
 fn readable(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
     let is_plain = config.listeners.protocol(&endpoint.name) == SecurityProtocol::SaslPlaintext;
     let has_plain = mechanisms(config, &endpoint.name).any(|one| one == SaslMechanism::Plain);
@@ -45,7 +44,7 @@ fn readable(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
     })
 }
 
-/// Certificates that do not name the host to which clients or other nodes are sent.
+/// Returns a warning for each certificate that does not cover the advertised host of its listener.
 pub fn strange_hosts(config: &BrokerConfig, tls: &NodeTls) -> Vec<String> {
     let own = config.listeners.bound.iter().chain(&config.listeners.controller);
     let named = own.flat_map(|listener| {
@@ -63,7 +62,7 @@ pub fn strange_hosts(config: &BrokerConfig, tls: &NodeTls) -> Vec<String> {
     strange.collect()
 }
 
-/// The most frequent reason why a cluster with an authorizer does not form.
+/// Warns if this node is not a super user, the most common reason why a cluster with an authorizer fails to bootstrap.
 fn unknown_node(exceptions: &Exceptions, one: &Introduction<'_>) -> Option<String> {
     let Introduction { listener, principal } = one;
     if exceptions.super_users.contains(principal) || exceptions.everyone_if_no_acl_found {
@@ -89,8 +88,8 @@ fn unknown_node(exceptions: &Exceptions, one: &Introduction<'_>) -> Option<Strin
     })
 }
 
-/// What this node logs in as at controllers, if it would not listen to another one of that name before it knows the
-/// ACLs.
+/// Returns this node's principal on the controller listener if it is not a super user. Until the ACLs are loaded, this
+/// node then rejects peers with the same principal.
 pub fn unknown_here(config: &BrokerConfig, tls: &NodeTls) -> Option<Principal> {
     let exceptions = config.authorizer.as_ref()?;
     let to_controllers = config.listeners.to_controllers.as_deref();
@@ -99,7 +98,7 @@ pub fn unknown_here(config: &BrokerConfig, tls: &NodeTls) -> Option<Principal> {
     (!exceptions.super_users.contains(&own)).then_some(own)
 }
 
-/// `User:ANONYMOUS` is everybody who is not asked for his name.
+/// Warns if `User:ANONYMOUS` is a super user and a listener does not require authentication.
 fn open_to_all(config: &BrokerConfig, exceptions: &Exceptions) -> Option<String> {
     if !exceptions.super_users.contains(&Principal::anonymous()) {
         return None;
@@ -115,7 +114,7 @@ fn open_to_all(config: &BrokerConfig, exceptions: &Exceptions) -> Option<String>
     })
 }
 
-/// Super users as whom nobody can come in.
+/// Warns about super users that have no credentials on any listener.
 fn nobodies(
     config: &BrokerConfig,
     exceptions: &Exceptions,
@@ -127,7 +126,7 @@ fn nobodies(
         let protocol = config.listeners.protocol(name);
         protocol == SecurityProtocol::Ssl && client_auth(config, name) != ClientAuth::None
     };
-    // Certificates and tokens are made elsewhere.
+    // An external CA can issue a certificate for any name.
     if listeners().any(by_certificate) {
         return None;
     }
@@ -136,7 +135,7 @@ fn nobodies(
             let Some(sasl) = config.sasl.listener(name) else { return false };
             sasl.mechanisms.iter().any(|one| match one.mechanism {
                 SaslMechanism::Plain => one.jaas.plain_password(user).is_some(),
-                // Tokens are made elsewhere, for whomever.
+                // An identity provider can issue a token for any name.
                 _ => {
                     ScramMechanism::of(one.mechanism).is_none_or(|_| has_scram(config, scram, user))
                 }
@@ -171,7 +170,7 @@ fn nobodies(
     ))
 }
 
-/// Whether the cluster has such a user, or gets him from the settings.
+/// Returns whether the SCRAM user exists or will be created from `barnabas.add.scram`.
 fn has_scram(config: &BrokerConfig, scram: &ScramImage, user: &str) -> bool {
     let is_made = |first: &FirstUser| {
         first.name() == user && !scram.is_removed(user, first.mechanism().code())
@@ -179,7 +178,7 @@ fn has_scram(config: &BrokerConfig, scram: &ScramImage, user: &str) -> bool {
     scram.of_user(user).next().is_some() || config.controller.first_users.iter().any(is_made)
 }
 
-/// What `barnabas.add.scram` says and the cluster knows otherwise.
+/// Warns about a bootstrap user whose password was changed or that was deleted.
 fn unused(user: &FirstUser, scram: &ScramImage) -> Option<String> {
     let (name, mechanism) = (user.name(), user.mechanism().code());
     let why = match scram.get(name, mechanism) {
@@ -216,13 +215,13 @@ fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
     config.tls(listener).map_or(ClientAuth::None, |tls| tls.client_auth)
 }
 
-/// Who this node is to others, as far as it can know.
+/// Returns the principals that other nodes see for this node, as far as they can be determined locally.
 fn introductions<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<Introduction<'a>> {
     if config.controller.quorum.is_empty() {
         return Vec::new();
     }
     let listeners = &config.listeners;
-    // Brokers want no rights of who is only a controller.
+    // A controller-only node needs no permissions on brokers.
     let to_brokers = Some(&*listeners.inter_broker).filter(|_| !listeners.bound.is_empty());
     let to_brokers = to_brokers.map(|name| (name, &config.sasl.to_brokers));
     let to_controllers = listeners.to_controllers.as_deref();
@@ -239,7 +238,8 @@ fn introductions<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<Introductio
     introduced.collect()
 }
 
-/// By the listener's own rules; a node without such a listener does not know them.
+/// Returns the principal of this node's certificate under the listener's mapping rules, or `None` without such a
+/// listener.
 fn by_certificate(config: &BrokerConfig, tls: &NodeTls, listener: &str) -> Option<Principal> {
     if client_auth(config, listener) == ClientAuth::None {
         return Some(Principal::anonymous());

@@ -1,9 +1,8 @@
-//! The audit log: who was allowed or denied what, in Kafka's words, under the target
-//! `kafka.authorizer.logger`.
+//! The authorizer audit log, in Kafka's format and under the target `kafka.authorizer.logger`.
 //!
-//! A denial of what a client has asked for is said at INFO, what is allowed at DEBUG, and what only
-//! decides what an answer shows at TRACE. Denials of a client that repeat are one line and a count; those
-//! of what the cluster knows are counted by themselves, or made-up names would hide them.
+//! Denied operations are logged at INFO, allowed ones at DEBUG, and checks that only filter a response at TRACE.
+//! Repeated denials of one client are collapsed into one line with a count. Denials for known resources are counted
+//! separately, so that requests for made-up names cannot hide them.
 
 use std::fmt;
 
@@ -16,18 +15,19 @@ use controller::acl::{
 use super::{Decision, Operation, Purpose, Resource, ResourceType};
 use crate::context::RequestContext;
 
-/// What has decided.
+/// The rule that determined an authorization decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule<'a> {
     SuperUser,
     Acl(&'a AclBinding),
     DefaultAllow,
     DefaultDeny,
-    /// The entries are not known yet.
+    /// The ACLs are not loaded yet.
     NotReady,
 }
 
 impl Rule<'_> {
+    /// Returns the decision that this rule implies.
     pub fn decision(&self) -> Decision {
         match self {
             Self::SuperUser | Self::DefaultAllow => Decision::Allowed,
@@ -49,7 +49,7 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
-/// An entry in Kafka's words.
+/// Displays an ACL in Kafka's format.
 #[derive(Debug)]
 pub(super) struct Acl<'a>(pub(super) &'a AclBinding);
 
@@ -101,7 +101,7 @@ impl fmt::Display for Line<'_> {
     }
 }
 
-/// As Kafka writes it in its logs and tools.
+/// Returns the name of a resource type as in Kafka's logs and tools.
 pub fn type_name(kind: ResourceType) -> &'static str {
     match kind {
         ResourceType::Topic => "Topic",
@@ -113,8 +113,7 @@ pub fn type_name(kind: ResourceType) -> &'static str {
     }
 }
 
-/// Writes down what was decided. `is_known`, asked about what is denied: the cluster has such a resource, or an ACL
-/// names it.
+/// Logs a decision. `is_known` is called only for denials, and returns whether the resource exists or an ACL names it.
 #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
 pub(super) fn note(
     request: &RequestContext,

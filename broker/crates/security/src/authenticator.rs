@@ -1,7 +1,7 @@
-//! Who may log in, by what: the listeners' settings and the cluster's credentials, as they are now.
+//! Authenticates SASL clients against the current listener configs and the credentials in the cluster metadata.
 //!
-//! It follows the metadata, so a new user can log in on this node when the command that made him is answered, and
-//! one who was removed is gone with his next request.
+//! A new user can authenticate on this node as soon as the request that created it completes. A deleted user is
+//! disconnected at its next request.
 
 mod scram_users;
 
@@ -32,37 +32,38 @@ use crate::metrics::BY_NOTHING;
 use crate::metrics::{LoginMetrics, LoginOutcome};
 use crate::oauth::{OauthServer, Validators};
 
-/// What of a refusal's reason is said in the log. It may repeat what the client has sent.
+/// The maximum number of characters of a failure reason to log. The reason may echo client input.
 const REASON_CHARS_MAX: usize = 200;
 
-/// What of a name is said in the log: a stranger may send half a megabyte as one.
+/// The maximum number of characters of a name to log. An unauthenticated client can send 512 KiB as a name.
 const NAME_CHARS_MAX: usize = 100;
 
-/// All there is to know to let clients in.
+/// The SASL authenticator, shared by all listeners.
 #[derive(Debug)]
 pub struct Authenticator {
     config: ArcSwap<SaslConfig>,
     image: ArcSwap<MetadataImage>,
     revocations: Revocations,
     failures: Arc<Failures>,
-    /// Who never tries counts for nothing, as in Kafka.
+    /// As in Kafka, connections that never attempt to authenticate are not counted.
     logins: Arc<LoginMetrics>,
     own_keys: OwnKeys,
     validators: Validators,
     decoys: Decoys,
 }
 
-/// Why a handshake does not begin an exchange.
+/// The reason why a SaslHandshake is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HandshakeError {
-    /// Not here, or not now.
+    /// The listener does not use SASL, or the connection cannot re-authenticate now.
     IllegalState,
-    /// Another one is under way, and ends by this.
+    /// Another exchange is in progress, and now fails.
     OutOfTurn,
     UnsupportedMechanism,
 }
 
 impl Authenticator {
+    /// Creates an authenticator with empty metadata, and starts the OAUTHBEARER validators.
     pub fn new(config: &SaslConfig, logins: Arc<LoginMetrics>) -> Self {
         let validators = Validators::default();
         validators.follow(config);
@@ -78,11 +79,11 @@ impl Authenticator {
         }
     }
 
-    /// To be called with every change of the metadata and the settings that it gives, before the command that
-    /// caused it is answered.
+    /// Applies a metadata change and the resulting config. Call it before responding to the request that caused the
+    /// change.
     ///
-    /// The image comes last. Who begins to log in takes the position from it before he looks at anything else: a
-    /// position says that nothing older was seen.
+    /// The image is stored last. A new exchange reads the image's log position first, so everything it reads later is
+    /// at least that recent.
     pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, config: &SaslConfig) {
         let position = image.last_applied.index;
         for (user, mechanism) in image.scram.removed_since(&delta.previous.scram) {
@@ -102,8 +103,8 @@ impl Authenticator {
         self.image.store(image.clone());
     }
 
-    /// Ends the sessions of who came by the password in the settings, when the metadata is found to hold its user, or
-    /// has lost him. If he is new there they go on, as with any changed password.
+    /// Revokes sessions that used this node's configured SCRAM password, if the first image contains that user or the
+    /// user is deleted. If the user is created later, the sessions continue, as after any password change.
     fn end_own_password(&self, before: &MetadataImage, image: &MetadataImage, config: &SaslConfig) {
         let is_first = before.last_applied.index == 0;
         for (listener, own) in config.nodes() {
@@ -119,7 +120,11 @@ impl Authenticator {
         }
     }
 
-    /// Judges a frame before anything else looks at it. `wall_ms` says the time since 1970 where it matters.
+    /// Checks whether a frame is allowed in the connection's SASL state. `wall_ms` returns the Unix time in
+    /// milliseconds.
+    ///
+    /// # Errors
+    /// The frame is not allowed, or the session has expired or was revoked.
     pub fn admit(
         &self,
         exchange: &Mutex<Exchange>,
@@ -132,7 +137,10 @@ impl Authenticator {
         })
     }
 
-    /// Whether a client that was known when he asked still is, now that his request has waited.
+    /// Checks that the client's credential is still valid, after its request has been delayed.
+    ///
+    /// # Errors
+    /// The credential was revoked.
     pub fn confirm(
         &self,
         client: &ConnectionInfo,
@@ -142,7 +150,7 @@ impl Authenticator {
         exchange.lock().confirm(|credential, as_of| self.still_valid(credential, as_of, wall_ms))
     }
 
-    /// Until which position of the metadata log something holds that somebody has shown, and that held at `as_of`.
+    /// Revalidates a credential that was valid at metadata position `as_of`, and returns the new position.
     fn still_valid(
         &self,
         credential: &Credential,
@@ -152,7 +160,7 @@ impl Authenticator {
         let Credential::DelegationToken { id } = credential else {
             return self.revocations.still_valid(credential, as_of);
         };
-        // Its end may have been moved up since it was shown.
+        // The token's expiry may have been shortened since the client authenticated.
         let image = self.image.load();
         let token = image.delegation_tokens.get(id).ok_or(Revoked)?;
         // The users can only change together with the metadata.
@@ -165,7 +173,7 @@ impl Authenticator {
         Ok(position)
     }
 
-    /// Counts a handshake that begins nothing.
+    /// Records a rejected handshake in the metrics.
     fn note_refused(&self, client: &ConnectionInfo, exchange: &Exchange) {
         let mechanism = exchange.mechanism().map_or(BY_NOTHING, SaslMechanism::name);
         let outcome = if exchange.is_known() {
@@ -176,14 +184,17 @@ impl Authenticator {
         self.logins.note(&client.listener, mechanism, outcome, Instant::now());
     }
 
-    /// The names of the mechanisms that clients may choose.
+    /// Returns the names of the mechanisms that are enabled on `listener`.
     pub fn mechanisms(&self, listener: &str) -> Vec<&'static str> {
         let config = self.config.load();
         let mechanisms = config.listener(listener).map(|settings| &settings.mechanisms);
         mechanisms.into_iter().flatten().map(|one| one.mechanism.name()).collect()
     }
 
-    /// Begins the exchange that a handshake asks for.
+    /// Starts the exchange that a SaslHandshake requests.
+    ///
+    /// # Errors
+    /// The mechanism is not enabled, or a handshake is not allowed in this state.
     pub fn begin(
         self: &Arc<Self>,
         client: &ConnectionInfo,
@@ -214,7 +225,7 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Takes a message of the client's mechanism. `None`: none is expected.
+    /// Processes one SASL message from the client. Returns `None` if no exchange is in progress.
     pub fn step(
         &self,
         client: &ConnectionInfo,
@@ -241,13 +252,14 @@ impl Authenticator {
         Some(result)
     }
 
-    /// Whoever was refused hears of it later: trying many passwords shall take long.
+    /// Sleeps for `connection.failed.authentication.delay.ms`, which slows down password guessing.
     pub async fn hold_back(&self) {
         let delay = self.config.load().failed_authentication_delay;
         tokio::time::sleep(delay).await;
     }
 
-    /// Says that somebody is not let in, when he begins, and later how often it was. Made-up names hide no user.
+    /// Logs the first failed authentication of a source, and later the number of repeats. Existing users are counted
+    /// separately, so that made-up names cannot hide an attack on them.
     #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
     pub fn report(&self, client: &ConnectionInfo, mechanism: &str, refusal: &Refusal) {
         let source = Source {
@@ -283,7 +295,7 @@ impl Authenticator {
         });
     }
 
-    /// Says how often somebody has been guessed at who gets in now: it may be the one who has guessed.
+    /// Logs the pending failure counts for a user that has just authenticated, because a guess may have succeeded.
     fn report_guesses(&self, client: &ConnectionInfo, user: &str) {
         for (source, count) in self.failures.of_user(&shown(user, NAME_CHARS_MAX)) {
             say_more(
@@ -311,7 +323,7 @@ impl Authenticator {
                 return Some(Box::new(PlainServer::new(listener, enabled.jaas.clone())));
             }
             SaslMechanism::OauthBearer => {
-                // Each listener that has the mechanism says how.
+                // Every listener with OAUTHBEARER has this config.
                 let oauth = enabled.oauth.as_ref()?;
                 return Some(Box::new(OauthServer::new(self.validators.of(oauth))));
             }
@@ -326,7 +338,7 @@ impl Authenticator {
         Some(Box::new(ScramServer::new(mechanism, Arc::new(users), salt::random())))
     }
 
-    /// Who this node itself is at others where the client is, if it logs in there by the same mechanism.
+    /// Returns this node's own credentials for `listener`, if they use `mechanism`.
     fn own_identity(&self, listener: &str, mechanism: SaslMechanism) -> Option<SaslIdentity> {
         let config = self.config.load();
         let nodes = config.listener(listener)?.nodes.as_ref();

@@ -1,8 +1,8 @@
-//! The seam for authorisation.
+//! The `Authorizer` trait and Kafka's ACL operations and resource types.
 //!
-//! The request wrapper asks where one resource decides over a whole request (the cluster, a group),
-//! handlers ask for what they are about to touch or to show, with Kafka's operations and answers; the
-//! rows of [`crate::dispatch`] say which. Without `authorizer.class.name` everything is allowed.
+//! The dispatcher authorizes requests that depend on one resource, such as the cluster or a group. Otherwise the
+//! handler authorizes each resource, with Kafka's operations and error codes. The table in [`crate::dispatch`] shows
+//! which applies. Without `authorizer.class.name`, everything is allowed.
 
 use std::fmt::Debug;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use protocol_codec::ErrorCode;
 
 use crate::context::RequestContext;
 
-/// What is done to a resource: Kafka's `AclOperation`.
+/// An operation on a resource (Kafka's `AclOperation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum Operation {
@@ -32,7 +32,7 @@ pub enum Operation {
     TwoPhaseCommit,
 }
 
-/// What it is done to: Kafka's `ResourceType`, and the name.
+/// A resource to authorize: its type and name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Resource<'a> {
     Cluster,
@@ -40,11 +40,11 @@ pub enum Resource<'a> {
     Group(&'a str),
     TransactionalId(&'a str),
     DelegationToken(&'a str),
-    /// A principal as text, `User:alice`: whom delegation tokens are made for.
+    /// The owner of delegation tokens, as a principal string such as `User:alice`.
     User(&'a str),
 }
 
-/// A kind of resource, whatever its name.
+/// The type of a resource, with Kafka's wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ResourceType {
@@ -56,27 +56,28 @@ pub enum ResourceType {
     User = 7,
 }
 
-/// The name of the one cluster that requests are about.
+/// The fixed name of the cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// What a denial means, which decides whether the audit log names it.
+/// The purpose of an authorization check, which determines its level in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// The client asked for this resource, and is refused.
+    /// The client named this resource, and gets an error if it is denied.
     Act,
-    /// The client asked for what there is, and does not see this one.
+    /// The client lists resources, and a denied one is omitted.
     Filter,
 }
 
+/// The result of an authorization check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     Allowed,
     Denied,
 }
 
-/// Decides who may do what. Asked on the request path: it must not block.
+/// Authorizes operations. It runs on the request path and must not block.
 pub trait Authorizer: Debug + Send + Sync {
-    /// `request` says who asks, from where, and by which API.
+    /// Authorizes one operation. `request` provides the principal, the host and the API.
     fn authorize(
         &self,
         request: &RequestContext,
@@ -85,7 +86,7 @@ pub trait Authorizer: Debug + Send + Sync {
         purpose: Purpose,
     ) -> Decision;
 
-    /// Whether who asks may do this to any one resource of a kind, such as write to some topic.
+    /// Authorizes an operation on at least one resource of a type, such as writing to any topic.
     fn authorize_any(
         &self,
         request: &RequestContext,
@@ -93,15 +94,15 @@ pub trait Authorizer: Debug + Send + Sync {
         kind: ResourceType,
     ) -> Decision;
 
-    /// Hears what the cluster has agreed on, before anybody else acts by it; for the first time once this
-    /// node knows what the others know.
+    /// Receives each new metadata image before the rest of the broker does. The first call happens once this node has
+    /// caught up with the quorum.
     fn follow(&self, _: &MetadataImage) {}
 
-    /// Writes what `/metrics` says of it.
+    /// Writes the authorizer's metrics for `/metrics`.
     fn collect(&self, _now: Instant, _: &mut Exposition) {}
 }
 
-/// Everybody may do everything.
+/// The authorizer that allows everything.
 #[derive(Clone, Copy, Debug)]
 pub struct AllowAll;
 
@@ -116,6 +117,7 @@ impl Authorizer for AllowAll {
 }
 
 impl Operation {
+    /// All operations that can be authorized.
     pub const ALL: [Self; 13] = [
         Self::Read,
         Self::Write,
@@ -132,13 +134,14 @@ impl Operation {
         Self::TwoPhaseCommit,
     ];
 
-    /// Kafka's number for it.
+    /// Returns the wire value.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
 impl ResourceType {
+    /// All resource types.
     pub const ALL: [Self; 6] = [
         Self::Topic,
         Self::Group,
@@ -148,13 +151,14 @@ impl ResourceType {
         Self::User,
     ];
 
-    /// Kafka's number for it.
+    /// Returns the wire value.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
 impl Resource<'_> {
+    /// Returns the resource type.
     pub fn kind(&self) -> ResourceType {
         match self {
             Self::Cluster => ResourceType::Cluster,
@@ -166,7 +170,7 @@ impl Resource<'_> {
         }
     }
 
-    /// Kafka's words for one who may not.
+    /// Returns Kafka's error message for a denial.
     pub fn denied_message(&self) -> &'static str {
         match self {
             Self::Cluster => "Cluster authorization failed.",
@@ -177,6 +181,7 @@ impl Resource<'_> {
         }
     }
 
+    /// Returns the name that ACLs are matched against.
     pub fn name(&self) -> &str {
         match self {
             Self::Cluster => CLUSTER_NAME,
@@ -188,7 +193,7 @@ impl Resource<'_> {
         }
     }
 
-    /// Kafka's code for one who may not.
+    /// Returns Kafka's error code for a denial.
     pub fn denied(&self) -> ErrorCode {
         match self {
             Self::Cluster => ErrorCode::ClusterAuthorizationFailed,

@@ -1,6 +1,6 @@
-//! Who has changed what: one line for each change that somebody has asked for and that was made.
+//! The log of administrative changes: one line for each successful change, with the principal and host.
 //!
-//! No secret is in it: neither a password nor a value of which nobody knows that it is none.
+//! It never contains passwords, or values that are not known to be non-sensitive.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ use controller::{Command, Outcome};
 use super::audit;
 use crate::context::RequestContext;
 
-/// Writes down what a request has changed.
+/// Logs the changes that a request made.
 pub fn note(request: &RequestContext, command: &Command, outcome: &Outcome) {
     let connection = &request.connection;
     let (who, host) = (connection.principal(), connection.peer.ip());
@@ -56,7 +56,7 @@ pub fn log_revoked_tokens(
     }
 }
 
-/// What a command has changed, as it goes on after a name.
+/// Describes each change of a command, as a phrase that follows the principal.
 fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
     match (command, outcome) {
         (Command::Charged(charged), outcome) => changes(&charged.command, outcome),
@@ -120,7 +120,7 @@ fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
     }
 }
 
-/// The same for what concerns users and nodes.
+/// Describes changes to ACLs, users, quotas, tokens, features and cluster membership.
 fn changes_of_access(command: &Command, outcome: &Outcome) -> Vec<String> {
     let if_done = |is_done: bool, what: String| is_done.then_some(what).into_iter().collect();
     match (command, outcome) {

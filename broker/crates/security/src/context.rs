@@ -1,4 +1,4 @@
-//! What a handler knows of the request it answers, besides the request itself.
+//! The context of a request: its header, its connection and the authenticated principal.
 
 use std::any::Any;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::sasl::{Credential, Exchange};
 
-/// One request: its header and the connection it came by.
+/// The header of a request and the connection that it arrived on.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
     pub api_key: ApiKey,
@@ -24,19 +24,19 @@ pub struct RequestContext {
     pub client_id: Option<StrBytes>,
     pub connection: Arc<ConnectionInfo>,
     pub received: Instant,
-    /// What the answer may take in memory.
+    /// The maximum memory that the response may use, in bytes.
     pub answer_bytes_max: usize,
 }
 
-/// What is kept of the name and version of a client's software, as long as it is connected.
+/// The maximum stored length of a client's software name and version, in characters.
 const SOFTWARE_CHARS_MAX: usize = 100;
 
-/// One connection.
+/// The state of one client connection.
 #[derive(Debug)]
 pub struct ConnectionInfo {
     /// Unique in this process.
     pub id: u64,
-    /// The name of the listener that accepted it.
+    /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
     pub kind: ListenerKind,
     pub peer: SocketAddr,
@@ -45,11 +45,11 @@ pub struct ConnectionInfo {
     pub opened: Instant,
     /// See [`ConnectionInfo::is_internal`].
     is_internal: bool,
-    /// Set once, by who has made sure of it.
+    /// Set once, on authentication.
     principal: OnceLock<Principal>,
-    /// `None`: the listener has no SASL.
+    /// `None` if the listener does not use SASL.
     exchange: Option<Mutex<Exchange>>,
-    /// What ApiVersions said: name and version of the client's software.
+    /// The client's software name and version from ApiVersions.
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
     is_held: AtomicBool,
@@ -59,11 +59,11 @@ pub struct ConnectionInfo {
     pub extensions: Extensions,
     /// See [`ConnectionInfo::count_as_client`].
     client: OnceLock<watch::Receiver<()>>,
-    /// What is to end with the connection.
+    /// A value that is dropped when the connection closes.
     kept: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
-/// Nothing else of a connection starts while this is there.
+/// A guard that keeps other requests of the connection from starting.
 #[derive(Debug)]
 pub struct Hold<'a>(&'a AtomicBool);
 
@@ -73,16 +73,16 @@ impl Drop for Hold<'_> {
     }
 }
 
-/// What a listener is for.
+/// The purpose of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
-    /// Clients and brokers.
+    /// Serves clients and other brokers.
     Broker,
     /// One of `controller.listener.names`.
     Controller,
 }
 
-/// The listener that a connection came by.
+/// The listener that accepted a connection.
 #[derive(Clone, Debug)]
 pub struct ListenerInfo {
     pub name: Arc<str>,
@@ -115,14 +115,14 @@ impl RequestContext {
         ends_at.map_or(Duration::MAX, |end| end.saturating_duration_since(self.received))
     }
 
-    /// The client id, empty if there was none.
+    /// Returns the client ID, or an empty string if the request has none.
     pub fn client_id(&self) -> StrBytes {
         self.client_id.clone().unwrap_or_default()
     }
 }
 
 impl ConnectionInfo {
-    /// A connection that nobody has authenticated on.
+    /// Creates the state of a new, unauthenticated connection.
     pub fn new(id: u64, at: &ListenerInfo, peer: SocketAddr) -> Self {
         Self {
             id,
@@ -148,42 +148,42 @@ impl ConnectionInfo {
         self.is_internal
     }
 
-    /// Who sends the requests. `User:ANONYMOUS` as long as nobody has authenticated.
+    /// Returns the connection's principal, which is `User:ANONYMOUS` until the client has authenticated.
     pub fn principal(&self) -> &Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.principal.get().unwrap_or(&ANONYMOUS)
     }
 
-    /// Notes who it is, for good: a connection never changes its principal. False: it is somebody else
-    /// already.
+    /// Sets the principal, which can never change afterwards. Returns false if a different principal is already set.
     pub fn authenticated_as(&self, principal: Principal) -> bool {
         *self.principal.get_or_init(|| principal.clone()) == principal
     }
 
-    /// How far the client is with SASL; `None` where the listener does not ask for it.
+    /// Returns the state of the SASL exchange, or `None` if the listener does not use SASL.
     pub fn exchange(&self) -> Option<&Mutex<Exchange>> {
         self.exchange.as_ref()
     }
 
-    /// Whether the client has yet to say who he is.
+    /// Returns whether the client still has to authenticate with SASL.
     pub fn is_stranger(&self) -> bool {
         self.exchange.as_ref().is_some_and(|exchange| !exchange.lock().is_known())
     }
 
-    /// Whether who sends the requests has shown a delegation token.
+    /// Returns whether the client authenticated with a delegation token.
     pub fn is_by_delegation_token(&self) -> bool {
         let exchange = self.exchange.as_ref().map(Mutex::lock);
         let credential = exchange.as_ref().and_then(|exchange| exchange.credential());
         matches!(credential, Some(Credential::DelegationToken { .. }))
     }
 
-    /// Has what comes next wait, also what would overlap with the request that says so: it has something to
-    /// do first. One at a time can say it, as nothing starts meanwhile.
+    /// Keeps later requests from starting until the guard is dropped, even those that could run concurrently with the
+    /// current one. There is at most one guard, because no other request starts in the meantime.
     pub fn hold(&self) -> Hold<'_> {
         self.is_held.store(true, Ordering::Release);
         Hold(&self.is_held)
     }
 
+    /// Returns whether a [`HoldGuard`] exists.
     pub fn is_held(&self) -> bool {
         self.is_held.load(Ordering::Acquire)
     }
@@ -193,7 +193,7 @@ impl ConnectionInfo {
         self.charges.load(Ordering::Relaxed) > 0
     }
 
-    /// The peer's address as Kafka shows it to clients: `/127.0.0.1`.
+    /// Returns the client's address in Kafka's format, such as `/127.0.0.1`.
     pub fn client_host(&self) -> StrBytes {
         StrBytes::from(format!("/{}", self.peer.ip()))
     }
@@ -205,19 +205,20 @@ impl ConnectionInfo {
         }
     }
 
-    /// Has something dropped when the connection ends. The first time counts.
+    /// Attaches a value that is dropped when the connection closes. Only the first call has an effect.
     pub fn keep(&self, what: impl FnOnce() -> Box<dyn Any + Send + Sync>) {
         self.kept.get_or_init(what);
     }
 
-    /// Notes what the client says it is, or the beginning of it; the first word counts.
+    /// Records the client's software name and version, truncated if necessary. Only the first call has an effect.
     pub fn set_client_software(&self, name: &str, version: &str) {
-        // Copies: the strings are slices of the request's frame.
+        // Copy the strings, because they are slices of the request frame.
         let kept =
             |text: &str| StrBytes::from(text.chars().take(SOFTWARE_CHARS_MAX).collect::<String>());
         let _ = self.client_software.set((kept(name), kept(version)));
     }
 
+    /// Returns the client's software name and version, if it has sent them.
     pub fn client_software(&self) -> Option<&(StrBytes, StrBytes)> {
         self.client_software.get()
     }

@@ -1,4 +1,4 @@
-//! A core dump holds passwords, keys and records, and lies about in a directory or a crash service.
+//! Disables core dumps, which would leave passwords, keys and records on disk or with a crash reporting service.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -6,8 +6,8 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 /// every limit except 1 (`fs/coredump.c`).
 const LIMIT_BYTES: u64 = 1;
 
-/// Has a crash of this process leave none. The hard limit stays, so that who looks for the cause of a
-/// crash can switch them on while it runs (`prlimit --core=unlimited --pid N`).
+/// Disables core dumps for this process. The hard limit is unchanged, so an operator can enable them at runtime with
+/// `prlimit --core=unlimited --pid N`.
 pub fn leave_none() {
     let mut limit = getrlimit(Resource::Core);
     limit.current = Some(limit.maximum.map_or(LIMIT_BYTES, |maximum| maximum.min(LIMIT_BYTES)));

@@ -1,5 +1,5 @@
-//! Delegation tokens (KIP-48): a secret that follows from the token's id and the cluster's key. Nothing of it is
-//! stored; whoever has it logs in by SCRAM as the token's owner.
+//! Delegation tokens (KIP-48). A token's HMAC is derived from its ID and the cluster's secret key and is never stored.
+//! A client that has it authenticates with SCRAM as the token's owner.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -17,11 +17,11 @@ use super::sasl::{Credential, Login};
 
 pub(super) const SALT_BYTES: usize = 16;
 
-/// `delegation.token.secret.key`, the same on all nodes.
+/// `delegation.token.secret.key`, which must be equal on all nodes.
 pub struct TokenSecret(hmac::Key);
 
 impl TokenSecret {
-    /// That of these settings, if there are tokens.
+    /// Returns the configured key, or `None` if delegation tokens are disabled.
     pub fn of(config: &BrokerConfig) -> Option<Self> {
         Self::of_sasl(&config.sasl)
     }
@@ -34,12 +34,12 @@ impl TokenSecret {
         Self(hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()))
     }
 
-    /// What the owner of a token gets.
+    /// Returns the HMAC of a token, which is its secret.
     pub fn hmac(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }
 
-    /// The token that somebody shows the secret of. Each comparison takes the same time.
+    /// Finds the token with the given HMAC. Each comparison takes constant time.
     pub fn find<'a>(
         &self,
         tokens: &'a DelegationTokensImage,
@@ -51,10 +51,10 @@ impl TokenSecret {
         tokens.iter().find(is_it)
     }
 
-    /// What a client proves to know who logs in with a token: its password is the secret in base64.
+    /// Returns the SCRAM keys of a token. The password is the base64-encoded HMAC.
     pub fn scram_keys(&self, token_id: &str, mechanism: ScramMechanism) -> ScramKeys {
         let password = BASE64_STANDARD.encode(self.hmac(token_id));
-        // It must not change between the steps of an exchange, and nobody may guess it.
+        // The salt must be unpredictable, and stable across the steps of an exchange.
         let mut salt = self.hmac(&format!("salt of {token_id}"));
         salt.truncate(SALT_BYTES);
         let iterations = NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).unwrap_or(NonZeroU32::MIN);
@@ -78,7 +78,7 @@ pub(super) fn is_orphaned(
     !config.has_jaas_user(&user) && image.scram.of_user(&user).next().is_none()
 }
 
-/// Who logs in with a token: its owner, as long as it is valid.
+/// Returns the login for a token: the owner's principal, valid until the token expires.
 pub(super) fn login(token: &DelegationToken) -> Login {
     Login {
         principal: Principal::parse_or_user(&token.owner),
@@ -87,7 +87,7 @@ pub(super) fn login(token: &DelegationToken) -> Login {
     }
 }
 
-/// Keys stay out of logs.
+/// Omits the key, to keep it out of logs.
 impl fmt::Debug for TokenSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenSecret")

@@ -1,4 +1,4 @@
-//! Asking a web server, with the cryptography and the authorities that everything else here has.
+//! An HTTP client that uses the same crypto provider and trusted CAs as the rest of the broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::tls::authorities;
 
-/// A client for this address, which believes the authorities of a truststore, or those of this machine.
+/// Returns a client for `url` that trusts the CAs in `truststore`, or the system CAs.
 ///
 /// # Errors
-/// There are none, and the address wants them.
+/// The URL uses HTTPS and the CAs cannot be loaded.
 pub fn agent(
     url: &str,
     truststore: Option<&StoreConfig>,

@@ -1,21 +1,21 @@
-//! Who may do what.
+//! Authentication, authorization and TLS.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `principal.rs` | who somebody is, and how that is written |
-//! | `authorizer.rs` | the question, and the answer where no authorizer is configured |
-//! | `standard.rs` | Kafka's StandardAuthorizer, which answers by access control entries |
-//! | `audit.rs` | the log of what was allowed and denied |
-//! | `changes.rs` | the log of who has changed what |
-//! | `advice.rs` | mistakes in the set-up that show only later, said at the start |
-//! | `core_dumps.rs` | none are left, since they hold secrets |
-//! | `sasl/` | how a client says who he is, and this node to others |
-//! | `tls.rs` | keys, certificates, and who somebody is by his |
-//! | `delegation_tokens.rs` | secrets by which others log in as somebody, for a while |
-//! | `first_users.rs` | whom the settings give to the cluster |
-//! | `http_client.rs` | asking identity providers and schema registries over https |
-//! | `oauth.rs` | tokens of an identity provider (OAUTHBEARER) |
-//! | `hostile.rs` | tests: all that strangers can send to these, damaged |
+//! | `principal.rs` | principals such as `User:alice` |
+//! | `authorizer.rs` | the `Authorizer` trait, and the allow-all default |
+//! | `standard.rs` | Kafka's StandardAuthorizer, which enforces ACLs |
+//! | `audit.rs` | the log of authorization decisions |
+//! | `changes.rs` | the log of administrative changes |
+//! | `advice.rs` | startup warnings about security misconfigurations |
+//! | `core_dumps.rs` | disables core dumps, which contain secrets |
+//! | `sasl/` | SASL authentication of clients and between nodes |
+//! | `tls.rs` | keystores, certificates and mTLS principals |
+//! | `delegation_tokens.rs` | delegation tokens (KIP-48) |
+//! | `bootstrap_users.rs` | SCRAM users created from the config |
+//! | `http_client.rs` | HTTPS client for identity providers and schema registries |
+//! | `oauth.rs` | OAUTHBEARER token validation |
+//! | `hostile.rs` | mutation tests of all input from unauthenticated connections |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod advice;

@@ -1,5 +1,4 @@
-//! Who gets in, who does not, and how often the authorizer says yes or no: under the names that the JMX
-//! exporter gives Kafka's metrics.
+//! Authentication and authorizer metrics, under the JMX exporter names of Kafka's metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,13 +8,13 @@ use broker_common::prometheus::exposition::{Exposition, Labels};
 use broker_common::prometheus::recent::Recent;
 use parking_lot::Mutex;
 
-/// The mechanism of who says by his certificate who he is.
+/// The mechanism label for clients that authenticate with a certificate.
 pub const BY_CERTIFICATE: &str = "SSL";
 
-/// The mechanism of who has named none that there is.
+/// The mechanism label for clients that did not select a supported mechanism.
 pub const BY_NOTHING: &str = "none";
 
-/// Of what came of an attempt: the name of its rate and of its count, and what they tell.
+/// The name and help text of an outcome's rate and of its count.
 type Names = [(&'static str, &'static str); 2];
 
 const OUTCOMES: [Names; 4] = [
@@ -61,7 +60,7 @@ const OUTCOMES: [Names; 4] = [
     ],
 ];
 
-/// What came of an attempt to get in, or to stay in (KIP-368). The place of its names in [`OUTCOMES`].
+/// The outcome of an authentication or a re-authentication (KIP-368). The discriminant indexes [`OUTCOMES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginOutcome {
     Success,
@@ -70,7 +69,7 @@ pub enum LoginOutcome {
     ReauthenticationFailure,
 }
 
-/// Attempts by listener and mechanism. Names that strangers make up are not in it.
+/// Authentication attempts by listener and mechanism. Unknown mechanism names from clients are never used as labels.
 #[derive(Debug, Default)]
 pub struct LoginMetrics {
     by_way: Mutex<BTreeMap<Way, [Recent; OUTCOMES.len()]>>,
@@ -79,12 +78,13 @@ pub struct LoginMetrics {
 type Way = (Arc<str>, &'static str);
 
 impl LoginMetrics {
-    /// Shows this way in from now on, also as long as nobody takes it: an alarm compares with what was before.
+    /// Exports this listener and mechanism even before the first attempt, so that alerts have a baseline.
     pub fn expect(&self, listener: &Arc<str>, mechanism: &'static str, now: Instant) {
         let new = || OUTCOMES.map(|_| Recent::new(now));
         self.by_way.lock().entry((listener.clone(), mechanism)).or_insert_with(new);
     }
 
+    /// Counts one attempt.
     pub fn note(
         &self,
         listener: &Arc<str>,
@@ -100,6 +100,7 @@ impl LoginMetrics {
         }
     }
 
+    /// Writes the rate and count of each outcome.
     pub fn collect(&self, now: Instant, out: &mut Exposition) {
         for ((listener, mechanism), counts) in self.by_way.lock().iter() {
             let labels = [("listener", &**listener), ("mechanism", mechanism)];
@@ -111,7 +112,7 @@ impl LoginMetrics {
     }
 }
 
-/// What an authorizer has said.
+/// The numbers of allowed and denied authorization checks.
 #[derive(Debug)]
 pub struct AuthorizerMetrics {
     allowed: Recent,
@@ -119,17 +120,19 @@ pub struct AuthorizerMetrics {
 }
 
 impl AuthorizerMetrics {
+    /// Creates counters whose rates start at `now`.
     pub fn new(now: Instant) -> Self {
         Self { allowed: Recent::new(now), denied: Recent::new(now) }
     }
 
+    /// Counts one authorization check.
     pub fn note(&self, is_allowed: bool) {
         if is_allowed { &self.allowed } else { &self.denied }.add_one();
     }
 
-    /// `acls`: how many entries there are.
+    /// Writes the authorizer metrics. `acls` is the number of ACLs.
     pub fn collect(&self, now: Instant, acls: usize, out: &mut Exposition) {
-        // One authorizer answers for the broker and the controller of a node.
+        // One authorizer serves both the broker and the controller of a node.
         let labels: Labels<'_> = &[
             ("config", "authorizer.class.name"),
             ("class", "StandardAuthorizer"),

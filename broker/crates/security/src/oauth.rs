@@ -1,15 +1,15 @@
-//! OAUTHBEARER (KIP-255, KIP-768): clients show a token of an identity provider instead of a password.
+//! OAUTHBEARER (KIP-255, KIP-768): clients authenticate with a token from an identity provider.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `server.rs` | the exchange, and the validators of all listeners |
-//! | `first_message.rs` | what the client says |
-//! | `jws.rs`, `key_set.rs` | a token, and who has signed it |
-//! | `claims.rs` | whom it names, for whom it is and until when |
-//! | `provider.rs` | where the keys come from |
-//! | `unsecured.rs` | tokens that nobody has signed, for development |
+//! | `server.rs` | the SASL exchange, and the validators of all listeners |
+//! | `initial_response.rs` | the client's initial response |
+//! | `jwt.rs`, `jwks.rs` | JWT parsing and signature verification |
+//! | `claims.rs` | validation of subject, audience, issuer and expiry |
+//! | `provider.rs` | fetching and refreshing the JWKS |
+//! | `unsecured.rs` | unsigned tokens, for development |
 //!
-//! Everything but `provider.rs` is pure.
+//! Only `provider.rs` does I/O.
 
 pub mod claims;
 pub mod first_message;
@@ -34,23 +34,23 @@ use provider::Provider;
 
 pub use server::{OauthServer, Validators};
 
-/// How a listener finds out whom a token names.
+/// Validates the tokens of a listener.
 #[derive(Debug)]
 pub enum Validator {
     Signed { rules: ClaimRules, provider: Arc<Provider> },
     Unsecured(UnsecuredRules),
 }
 
-/// A token that lets nobody in.
+/// A rejected token.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidToken {
-    /// For the log.
+    /// The reason, for the log only.
     pub why: String,
-    /// The JSON that the client gets (RFC 7628, section 3.2.2).
+    /// The JSON error for the client (RFC 7628, section 3.2.2).
     pub told: String,
 }
 
-/// Why a signed token is refused.
+/// The reason why a signed token is rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Refused {
     #[error(transparent)]
@@ -62,7 +62,7 @@ enum Refused {
 }
 
 impl Validator {
-    /// Starts to look after the keys, if there are any.
+    /// Creates a validator. For signed tokens, this starts the JWKS refresh thread.
     pub fn start(config: &OauthConfig) -> Self {
         match config {
             OauthConfig::Unsecured(rules) => Self::Unsecured(rules.clone()),
@@ -73,10 +73,10 @@ impl Validator {
         }
     }
 
-    /// Whom a token names.
+    /// Validates a token and returns its subject and expiry.
     ///
     /// # Errors
-    /// [`InvalidToken`].
+    /// The token is malformed, or its signature or claims are invalid.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Bearer, InvalidToken> {
         match self {
             Self::Signed { rules, provider } => signed(token, rules, &provider.keys(), now_ms)

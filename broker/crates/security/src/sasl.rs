@@ -1,18 +1,19 @@
-//! SASL: how a client says who he is before anything else, and how this node says it to the others.
+//! SASL authentication of clients, and of this node to other nodes.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `exchange.rs` | the state of one connection, from the first frame to authenticating again |
-//! | `mechanism.rs` | the seam behind which PLAIN, SCRAM and others stand |
-//! | `plain.rs`, `scram.rs` | these two, both sides |
-//! | `answers.rs` | what the client is told |
-//! | `authenticator.rs` | whom the settings and the metadata let in |
-//! | `reception.rs` | the same before there is a broker |
-//! | `revocations.rs` | who was removed while he was connected |
-//! | `failures.rs` | who was not let in, for the log |
+//! | `exchange.rs` | the SASL state of one connection, including re-authentication |
+//! | `mechanism.rs` | the trait that all mechanisms implement |
+//! | `plain.rs`, `scram.rs` | the client and server sides of PLAIN and SCRAM |
+//! | `responses.rs` | SaslHandshake and SaslAuthenticate responses |
+//! | `authenticator.rs` | checks credentials against the config and the metadata |
+//! | `startup_auth.rs` | authentication before the broker has started |
+//! | `revocations.rs` | closes the sessions of removed credentials |
+//! | `failures.rs` | logs failed authentications |
 //! | `salt.rs` | salts and nonces |
 //!
-//! The gate is in [`crate::dispatch::start`], the two APIs in `handlers/sasl_*.rs`.
+//! [`crate::dispatch::start`] rejects requests from unauthenticated connections. The two APIs are in
+//! `handlers/sasl_*.rs`.
 
 pub(crate) mod exchange;
 pub(crate) mod mechanism;

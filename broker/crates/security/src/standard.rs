@@ -1,7 +1,7 @@
-//! Kafka's StandardAuthorizer: access control entries in the metadata decide.
+//! Kafka's StandardAuthorizer, which enforces the ACLs in the cluster metadata.
 //!
-//! Super users may do everything, also before the metadata is known; until then nobody else may do
-//! anything. A denial counts more than whatever allows the same.
+//! Super users are always allowed. All other principals are denied until the metadata is loaded. DENY takes precedence
+//! over ALLOW.
 
 mod by_name;
 mod index;
@@ -26,27 +26,28 @@ use super::{Authorizer, Decision, Operation, Purpose, Resource, ResourceType};
 use crate::context::RequestContext;
 use crate::metrics::AuthorizerMetrics;
 
-/// Stands for every resource of a kind that no entry speaks of, as in Kafka.
+/// The placeholder name that Kafka uses for a resource that no specific ACL matches.
 const ANY_NAME: &str = "hardcode";
 
+/// The ACL-based authorizer.
 #[derive(Debug)]
 pub struct StandardAuthorizer {
     exceptions: Exceptions,
-    /// None until this node knows what the cluster knows.
+    /// `None` until this node has caught up with the cluster metadata.
     known: ArcSwapOption<Known>,
     /// For the audit log.
     topics: ArcSwap<TopicsImage>,
     metrics: AuthorizerMetrics,
 }
 
-/// The entries, in both orders.
+/// The ACLs and their index.
 #[derive(Debug, Default)]
 struct Known {
     acls: AclsImage,
     index: AclIndex,
 }
 
-/// What decides, once the entries have been asked.
+/// Returns the deciding rule for the result of an ACL lookup.
 pub fn judge<'a>(exceptions: &Exceptions, found: Found<'a>) -> Rule<'a> {
     match found {
         Found::Acl(acl) => Rule::Acl(acl),
@@ -55,7 +56,7 @@ pub fn judge<'a>(exceptions: &Exceptions, found: Found<'a>) -> Rule<'a> {
     }
 }
 
-/// Whether a client may do something to some resource of a kind.
+/// Returns whether the client may perform `operation` on at least one resource of a type.
 pub fn allow_any(
     exceptions: &Exceptions,
     index: &AclIndex,
@@ -68,13 +69,14 @@ pub fn allow_any(
 }
 
 impl StandardAuthorizer {
+    /// Creates an authorizer that allows only super users until it receives metadata.
     pub fn new(exceptions: Exceptions) -> Self {
         let metrics = AuthorizerMetrics::new(Instant::now());
         Self { exceptions, known: ArcSwapOption::empty(), topics: ArcSwap::default(), metrics }
     }
 
     fn is_super(&self, principal: &Principal) -> bool {
-        // Most clusters name one or two.
+        // Most clusters have only one or two super users.
         self.exceptions.super_users.contains(principal)
     }
 }

@@ -1,25 +1,25 @@
-//! TLS: who we are, whom we believe, and who somebody is by his certificate.
+//! TLS: keystores, certificate verification, and principals from client certificates.
 //!
-//! A listener has a [`ServerTls`] for those who connect to it, and a [`ClientTls`] with which this node
-//! connects to the same listener of others. Both are asked anew for each connection, since what they were
-//! made of may have changed; connections that are there go on.
+//! A listener has a [`ServerTls`] for incoming connections, and a [`ClientTls`] for connections to the same listener on
+//! other nodes. Each new connection reads their current state, so reloaded certificates do not affect existing
+//! connections.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `node.rs` | all listeners of a node, and that they follow settings and files |
-//! | `renewal.rs`, `expiry.rs` | when changed certificates are taken, when they expire |
-//! | `material.rs` | settings and files of one listener, and what is made of them |
-//! | `store.rs` | keystores and truststores in all their formats |
-//! | `identity.rs` | private keys with their certificates |
-//! | `trust.rs` | whether a certificate is believed |
-//! | `verify.rs` | the same as rustls asks it |
-//! | `hosts.rs` | whether it names the host |
+//! | `node.rs` | the TLS state of all listeners, and reloading |
+//! | `renewal.rs`, `expiry.rs` | validation of replacement certificates, and expiry warnings |
+//! | `material.rs` | builds rustls configs from a listener's configs and files |
+//! | `store.rs` | keystore and truststore formats |
+//! | `identity.rs` | private keys with their certificate chains |
+//! | `trust.rs` | certificate chain validation |
+//! | `verify.rs` | the rustls verifier implementations |
+//! | `hosts.rs` | hostname verification |
 //! | `protocols.rs` | TLS versions and cipher suites |
 //! | `provider.rs`, `rsa_pss.rs` | the cryptographic algorithms, including those that rustls lacks |
 //! | `server_name.rs` | accepting server names (SNI) that rustls rejects |
 //! | `unsupported.rs` | error messages for unsupported keys and signatures |
-//! | `name.rs`, `mapping.rs` | from a certificate to a principal |
-//! | `explain.rs` | failed handshakes in words |
+//! | `name.rs`, `mapping.rs` | mapping a certificate to a principal |
+//! | `explain.rs` | error messages for failed handshakes |
 
 mod expiry;
 mod explain;
@@ -57,23 +57,23 @@ pub use self::material::{TlsError, authorities};
 pub use self::node::NodeTls;
 pub use self::server_name::hide_invalid_server_name;
 
-/// How a listener speaks TLS with those who connect.
+/// The TLS state of a listener for incoming connections.
 #[derive(Debug)]
 pub struct ServerTls(ArcSwap<ServerSide>);
 
 #[derive(Debug)]
 struct ServerSide {
     config: Arc<ServerConfig>,
-    /// Our own certificate and those of its issuers.
+    /// This node's certificate, followed by its issuers.
     shown: Vec<CertificateDer<'static>>,
     rules: MappingRules,
 }
 
-/// How this node speaks TLS when it connects to a listener of another one.
+/// The TLS state for outgoing connections to a listener of another node.
 #[derive(Debug)]
 pub struct ClientTls(ArcSwap<ClientConfig>);
 
-/// Why a certificate gives no principal.
+/// The reason why a client certificate cannot be mapped to a principal.
 #[derive(Debug, thiserror::Error)]
 pub enum NoPrincipal {
     #[error("the client's certificate cannot be parsed")]
@@ -83,10 +83,10 @@ pub enum NoPrincipal {
 }
 
 impl ServerTls {
-    /// Reads keys and certificates of one listener.
+    /// Loads the keys and certificates of one listener.
     ///
     /// # Errors
-    /// What is wrong with its files or settings, and what to do.
+    /// Its files or configs are invalid.
     pub fn open(config: &TlsConfig) -> Result<Self, TlsError> {
         let made = Material::read(config.clone()).and_then(|material| material.server());
         made.map(Self::new).map_err(|problem| problem.of(config))
@@ -96,12 +96,13 @@ impl ServerTls {
         Self(ArcSwap::from_pointee(side))
     }
 
-    /// What the next connection is spoken to with.
+    /// Returns the rustls config for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.0.load().config.clone()
     }
 
-    /// The names that the certificate has, if it does not have that of this host: who is sent there and looks, goes.
+    /// Returns the names in the certificate if it does not match `host`, in which case hostname verification would
+    /// fail.
     pub fn names_instead_of(&self, host: &str) -> Option<String> {
         let (shown, host) = (&self.0.load().shown, hosts::server_name(host).ok()?);
         match hosts::check(&renewal::own(shown)?, &host) {
@@ -113,10 +114,10 @@ impl ServerTls {
         }
     }
 
-    /// Who a client is by the certificates that it has shown, its own first. Without any it is anonymous.
+    /// Returns the principal for a client's certificate chain, leaf first. An empty chain is `User:ANONYMOUS`.
     ///
     /// # Errors
-    /// A certificate for which no rule has a name: it gets in nowhere.
+    /// The certificate cannot be parsed, or no mapping rule matches it.
     pub fn principal(&self, shown: &[CertificateDer<'_>]) -> Result<Principal, NoPrincipal> {
         let Some(own) = shown.first() else { return Ok(Principal::anonymous()) };
         let (_, own) = X509Certificate::from_der(own).map_err(|_| NoPrincipal::Unreadable)?;
@@ -137,17 +138,17 @@ impl ServerTls {
 }
 
 impl ClientTls {
-    /// Reads keys and certificates of one listener.
+    /// Loads the keys and certificates of one listener.
     ///
     /// # Errors
-    /// What is wrong with its files or settings, and what to do.
+    /// Its files or configs are invalid.
     pub fn open(config: &TlsConfig) -> Result<Self, TlsError> {
         let made = Material::read(config.clone()).and_then(|material| material.client());
         made.map(Self::new).map_err(|problem| problem.of(config))
     }
 
-    /// Reads what he needs who asks the node on this machine how it is: he tells no secret, so that it does not matter who
-    /// answers, and the node's own truststore need not have its own authority.
+    /// Like [`Self::open`], but does not verify the server. This is for health checks of the local node, which send no
+    /// secrets. The node's truststore may lack the CA of its own certificate.
     ///
     /// # Errors
     /// As [`Self::open`].

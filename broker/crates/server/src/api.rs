@@ -12,21 +12,20 @@ use protocol_codec::ApiKey;
 
 pub use self::check::{Check, Question, declares};
 
-/// Where the requests of an API run: on the task of their connection, or where blocking is allowed
-/// ([`crate::blocking`]), which costs some microseconds and holds up nobody.
+/// Where the requests of an API run: on the connection's task, or in a context that allows blocking
+/// ([`crate::blocking`]). The latter costs a few microseconds but does not delay other connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs {
-    /// On the connection's task, unless the request itself is long.
+    /// On the connection's task, unless the request is large.
     Short,
-    /// On the connection's task unless it carries more than a megabyte of records. The handler sees to
-    /// what they unpack to.
+    /// On the connection's task, unless the request exceeds 1 MiB. The handler accounts for decompression itself.
     Records,
-    /// Where blocking is allowed: a few bytes may ask for much, or for something on a disk.
+    /// In a blocking context, because a small request can cause much work or disk I/O.
     Long,
 }
 
 impl Runs {
-    /// Whether a request of so many bytes runs where blocking is allowed.
+    /// Returns whether a request of this size runs in a blocking context.
     pub fn is_long(self, request_bytes: usize) -> bool {
         request_bytes
             > match self {
@@ -37,31 +36,30 @@ impl Runs {
     }
 }
 
-/// Who may call an API.
+/// The listeners on which an API is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serves {
-    /// Whoever reaches a listener: an operator may ask a controller for these too (KIP-919).
+    /// Broker and controller listeners (KIP-919).
     Everybody,
-    /// Whoever reaches a listener for clients.
+    /// Broker listeners only.
     Clients,
-    /// The other nodes of the metadata quorum, by its own listener alone. ApiVersions does not name
-    /// these.
+    /// The controller listener only, for other nodes of the metadata quorum. ApiVersions does not list these.
     Quorum,
 }
 
-/// What a request that waits means for the rest of its connection.
+/// How a waiting request affects the later requests on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waits {
-    /// Nothing starts before it is answered.
+    /// No other request starts until this one has its response.
     Alone,
-    /// Another one like it may start.
+    /// Other overlapping requests may start.
     Overlapping,
-    /// Nothing starts either, and it may last for as long as its client likes, or by how much he names. When he
-    /// has closed the connection it ends.
+    /// No other request starts, and the client controls how long the wait lasts. The request is cancelled if the client
+    /// disconnects.
     WhileConnected,
 }
 
-/// One served API.
+/// One row of the API table.
 #[derive(Debug)]
 pub struct Api {
     pub key: ApiKey,
@@ -72,7 +70,7 @@ pub struct Api {
     pub check: Check,
 }
 
-/// The row of an API.
+/// Returns the table row of an API, or `None` if it is not supported.
 pub fn find(key: ApiKey) -> Option<&'static Api> {
     let index = APIS.binary_search_by_key(&key, |api| api.key).ok()?;
     APIS.get(index)
@@ -89,17 +87,17 @@ impl Serves {
     }
 }
 
-/// Declares the table. A row: name, versions, handler, whom it serves, where it runs, its [`Cost`] in brackets
-/// unless that is the default, how it waits if not alone, and what the client must be allowed to do. That is one of
+/// Declares the API table. Each row has: the name, the versions, the handler module, [`Serves`], [`Runs`], the [`Cost`]
+/// in brackets unless it is the default, [`Waits`] unless it is `Alone`, and the authorization check. The check is one
+/// of:
 ///
-/// - `Read Group`: the wrapper asks, for the cluster or for the group that the request names, and answers
-///   with the error code of the whole response;
-/// - `handler [Write Topic, ...]`: the handler asks these, and nothing else;
-/// - `unchecked "why"`: whoever reaches the listener is answered.
+/// - `Read Group`: the wrapper authorizes the cluster or the request's group, and sets the top-level error code;
+/// - `handler [Write Topic, ...]`: the handler performs these checks and no others;
+/// - `unchecked "reason"`: the API needs no authorization.
 macro_rules! apis {
     ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
         $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
-        /// Every API that is served, by number. ApiVersions is derived from it.
+        /// All supported APIs, sorted by key. The ApiVersions response is derived from this table.
         pub static APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
             versions: $min..=$max,

@@ -1,7 +1,7 @@
-//! Topics that are created because somebody asked for them: by Metadata, or as an internal topic.
+//! Automatic topic creation, for Metadata requests and for internal topics.
 //!
-//! As in Kafka the asking request does not wait: it is told that the topic does not exist (yet),
-//! and finds it when it asks again.
+//! As in Kafka, the triggering request does not wait. Its response reports that the topic does not exist, and the
+//! client finds the topic when it retries.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -60,12 +60,13 @@ impl InFlight {
 }
 
 impl AutoTopics {
+    /// Creates a topic creator that submits to `controller`.
     pub fn new(controller: ControllerHandle, config: Arc<LiveConfig>) -> Self {
         Self { controller, config, in_flight: Arc::new(Mutex::new(InFlight::new())) }
     }
 
-    /// Starts the creation of those topics that are not under way. Their names are legal. They count
-    /// against the quota of `client`, if there is one.
+    /// Starts creating the topics that are not already pending. The names must be valid. The topics count against the
+    /// mutation quota of `client`, if one is given.
     pub fn create<'a>(
         &self,
         names: impl IntoIterator<Item = &'a str>,
@@ -99,7 +100,7 @@ impl AutoTopics {
     }
 }
 
-/// The topics of one creation. However it ends, by a panic too, they may be asked for again.
+/// The topics of one CreateTopics command. Dropping it, even in a panic, allows them to be requested again.
 struct UnderWay {
     names: Vec<Arc<str>>,
     user: Option<Arc<str>>,
@@ -132,7 +133,7 @@ async fn submit(controller: ControllerHandle, command: Command, under_way: Under
                         "Topic created automatically"
                     ),
                     Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
-                    // Its client asks again.
+                    // The client will retry.
                     Err(error) if error.code == ErrorCode::ThrottlingQuotaExceeded => {
                         tracing::debug!(topic = %topic.name, "Automatic topic creation is throttled: {error}");
                     }
@@ -149,7 +150,8 @@ async fn submit(controller: ControllerHandle, command: Command, under_way: Under
     }
 }
 
-/// An internal topic does not wait for brokers that are not there yet: it grows when they join.
+/// Builds the request for one topic. An internal topic's replication factor is capped at the current number of brokers,
+/// and grows when more join.
 fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
     let (offsets, transactions, share) = (&config.offsets, &config.transactions, &config.share);
     let mut configs = vec![("cleanup.policy", "compact".to_owned())];

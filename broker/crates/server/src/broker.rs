@@ -1,4 +1,4 @@
-//! The broker's context: what every handler is given.
+//! The shared state of a broker, which every request handler receives.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ use crate::telemetry::Telemetry;
 use crate::transaction::context::TransactionContext;
 use crate::transaction::holding::HeldBack;
 
-/// One running broker. Handlers borrow it; it lives as long as the process serves.
+/// A running broker. Handlers borrow it, and it lives until the node shuts down.
 #[derive(Debug)]
 pub struct Broker {
     parts: Parts,
@@ -50,7 +50,7 @@ pub struct Broker {
     telemetry: Telemetry,
 }
 
-/// What a broker is put together from, see [`crate::run`].
+/// The components of a [`Broker`], which [`crate::run`] creates at startup.
 #[derive(Debug)]
 pub struct Parts {
     pub node_id: i32,
@@ -70,23 +70,23 @@ pub struct Parts {
     pub log_levels: LogLevels,
     pub authenticator: Arc<Authenticator>,
     pub metrics: Arc<Metrics>,
-    /// Keys and certificates of the listeners.
+    /// The keys and certificates of the listeners.
     pub tls: Arc<NodeTls>,
     pub to_peers: ToPeers,
     pub quotas: Arc<Quotas>,
     pub guards: Guards,
 }
 
-/// Who is asked about every request.
+/// The authorizer and quota hooks that apply to every request.
 #[derive(Clone, Debug)]
 pub struct Guards {
     pub authorizer: Arc<dyn Authorizer>,
-    /// Instead of the quotas that operators set: tests note by it what is recorded.
+    /// Replaces the configured client quotas, so that tests can observe the recorded usage.
     pub quota: Option<Arc<dyn Quota>>,
 }
 
 impl Guards {
-    /// Those that the configuration asks for.
+    /// Creates the guards that the configuration specifies.
     pub fn of(config: &BrokerConfig) -> Self {
         let mut guards = Self::default();
         if let Some(exceptions) = &config.authorizer {
@@ -102,7 +102,7 @@ impl Default for Guards {
     }
 }
 
-/// Where clients reach a broker.
+/// The address at which clients reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     pub host: StrBytes,
@@ -111,6 +111,7 @@ pub struct NodeAddress {
 }
 
 impl Broker {
+    /// Assembles a broker from its components.
     pub fn new(parts: Parts) -> Self {
         let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
         let node = Arc::new(NodeContext {
@@ -158,53 +159,58 @@ impl Broker {
         &self.transaction_context
     }
 
+    /// Returns `node.id`.
     pub fn node_id(&self) -> i32 {
         self.parts.node_id
     }
 
-    /// Who this node is to the others of the quorum.
+    /// Returns the identity that this node presents to the metadata quorum.
     pub fn identity(&self) -> &Arc<Identity> {
         &self.parts.identity
     }
 
-    /// The epoch of this broker's registration.
+    /// Returns the epoch of this broker's registration, or -1 before the first one.
     pub fn epoch(&self) -> i64 {
         self.parts.epoch.get()
     }
 
+    /// Returns the shared state of the network layer.
     pub fn net(&self) -> &NetContext {
         &self.parts.net
     }
 
+    /// Returns the broker's clock.
     pub fn clock(&self) -> Clock {
         self.parts.clock
     }
 
-    /// The configuration in force. Keep it for one request at most.
+    /// Returns the current configuration. Hold it for at most one request.
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.parts.config.load()
     }
 
+    /// Returns the dynamic configuration, which supports subscriptions to changes.
     pub fn live_config(&self) -> &Arc<LiveConfig> {
         &self.parts.config
     }
 
+    /// Returns the handle of the local controller or metadata observer.
     pub fn controller(&self) -> &ControllerHandle {
         &self.parts.controller
     }
 
-    /// What is known of the cluster now. Hold on to one image for the whole of a request.
+    /// Returns the current metadata image. Use one image for the whole of a request.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.parts.controller.image()
     }
 
-    /// The image for who asks where to turn to: if a leader may have died a moment ago, it waits until
-    /// that is decided.
+    /// Returns the image for requests that discover leaders. If a leader is suspected to have just failed, waits until
+    /// that is resolved.
     pub async fn settled_image(&self) -> Arc<MetadataImage> {
         self.replicas().fetchers().doubts().settled(self.controller()).await
     }
 
-    /// The groups that wait for a transaction.
+    /// Returns the groups that an open transaction is blocking.
     pub fn held_back(&self) -> &HeldBack {
         &self.transaction_context.held_back
     }
@@ -214,75 +220,87 @@ impl Broker {
         &self.parts.connectivity
     }
 
+    /// Returns the replica manager.
     pub fn replicas(&self) -> &Arc<ReplicaManager> {
         &self.parts.replicas
     }
 
+    /// Returns the manager of the partition logs.
     pub fn log_manager(&self) -> &LogManager {
         self.parts.replicas.logs()
     }
 
+    /// Returns the group coordinator.
     pub fn groups(&self) -> &GroupCoordinator {
         &self.parts.groups
     }
 
+    /// Returns the transaction coordinator.
     pub fn transactions(&self) -> &TransactionCoordinator {
         &self.parts.transactions
     }
 
+    /// Returns the share partitions and the share coordinator.
     pub fn shares(&self) -> &Arc<Shares> {
         &self.parts.shares
     }
 
-    /// What the listener wants that brokers use among themselves.
+    /// Returns the security settings for connections to the inter-broker listener.
     pub fn to_brokers(&self) -> &Security {
         &self.parts.to_peers.brokers
     }
 
+    /// Returns the automatic topic creator.
     pub fn auto_topics(&self) -> &AutoTopics {
         &self.parts.auto_topics
     }
 
+    /// Returns the producer ID allocator.
     pub fn producer_ids(&self) -> &ProducerIds {
         &self.parts.producer_ids
     }
 
+    /// Returns the dynamic log levels.
     pub fn log_levels(&self) -> &LogLevels {
         &self.parts.log_levels
     }
 
+    /// Returns the TLS keys and certificates of the listeners.
     pub fn tls(&self) -> &Arc<NodeTls> {
         &self.parts.tls
     }
 
+    /// Returns the SASL authenticator.
     pub fn authenticator(&self) -> &Arc<Authenticator> {
         &self.parts.authenticator
     }
 
+    /// Returns the metrics registry.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.parts.metrics
     }
 
-    /// What clients say of themselves.
+    /// Returns the client telemetry state (KIP-714).
     pub fn telemetry(&self) -> &Telemetry {
         &self.telemetry
     }
 
-    /// Who is told of every request, and slows clients down.
+    /// Returns the client quotas, which record every request and throttle clients.
     pub fn client_quotas(&self) -> &dyn Quota {
         self.parts.guards.quota.as_deref().unwrap_or(&self.parts.quotas.clients)
     }
 
-    /// All that is measured, for who configures it or shows it.
+    /// Returns all quota managers, for reconfiguration and metrics.
     pub fn quotas(&self) -> &Quotas {
         &self.parts.quotas
     }
 
+    /// Returns the authorizer.
     pub fn authorizer(&self) -> &Arc<dyn Authorizer> {
         &self.parts.guards.authorizer
     }
 
-    /// Whether who sends this request may do this.
+    /// Returns whether the request's principal may perform `operation` on `resource`.
     pub fn allows(
         &self,
         context: &RequestContext,
@@ -292,8 +310,8 @@ impl Broker {
         self.decide(context, operation, resource, Purpose::Act)
     }
 
-    /// Whether the answer to this request may name this: what may not be seen is left out, and nobody
-    /// is told.
+    /// Returns whether the response may include `resource`. A denied resource is omitted without an error, and audited
+    /// only at trace level.
     pub fn shows(
         &self,
         context: &RequestContext,
@@ -303,7 +321,7 @@ impl Broker {
         self.decide(context, operation, resource, Purpose::Filter)
     }
 
-    /// Whether who sends this request may do this to any one resource of a kind.
+    /// Returns whether the request's principal may perform `operation` on at least one resource of this type.
     pub fn allows_any(
         &self,
         context: &RequestContext,
@@ -315,7 +333,8 @@ impl Broker {
         authorizer.authorize_any(context, operation, kind) == Decision::Allowed
     }
 
-    /// Whether who sends this request might do this too: for answers that say what he may.
+    /// Returns whether the request's principal could perform `operation`, for responses that list authorized
+    /// operations.
     pub fn would_allow(
         &self,
         context: &RequestContext,
@@ -343,12 +362,13 @@ impl Broker {
         authorizer.authorize(context, operation, resource, purpose) == Decision::Allowed
     }
 
+    /// Returns the cache of incremental fetch sessions.
     pub fn fetch_sessions(&self) -> &FetchSessionCache {
         &self.fetch_sessions
     }
 
-    /// Who is named to clients that look for the controller. They can speak to brokers only, and each
-    /// passes on what the active controller has to decide. -1 where this node knows of none: it is not ready.
+    /// Returns the controller ID to report to clients. It is always an unfenced broker, because clients connect only to
+    /// brokers and any broker forwards to the active controller. Returns -1 if no controller or no broker is known.
     pub fn controller_id(&self, image: &MetadataImage) -> i32 {
         let Some(leader) = self.controller().leader() else { return -1 };
         let serves = |id: &i32| image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
@@ -358,7 +378,8 @@ impl Broker {
         active.or_else(own).or_else(any).unwrap_or(-1)
     }
 
-    /// Where a controller listens. One that is alone has told nobody.
+    /// Returns the address of a controller listener. A standalone controller is not registered, so its configuration is
+    /// used.
     pub fn controller_address(&self, image: &MetadataImage, node_id: i32) -> Option<Address> {
         let registered = image.controllers.get(node_id).and_then(|one| one.endpoint.as_ref());
         if let Some(at) = registered {
@@ -370,13 +391,13 @@ impl Broker {
         Some(Address::new(&*own.host, own.port))
     }
 
-    /// The address of a broker, for a client that came by the listener of this name.
+    /// Returns the address of a broker on the given listener. See [`endpoint`].
     pub fn endpoint(&self, broker_id: i32, listener: &str) -> Option<NodeAddress> {
         endpoint(&self.image(), broker_id, listener)
     }
 }
 
-/// The address of a broker on a listener, if it is registered, not fenced, and has that listener.
+/// Returns the address of a broker on a listener, if the broker is registered and unfenced and has that listener.
 pub fn endpoint(image: &MetadataImage, broker_id: i32, listener: &str) -> Option<NodeAddress> {
     let broker = image.brokers.get(broker_id).filter(|broker| !broker.fenced)?;
     let endpoint = broker.endpoint(listener)?;

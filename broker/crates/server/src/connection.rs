@@ -1,10 +1,9 @@
-//! One connection: requests in, answers out, in order.
+//! The task that serves one client connection.
 //!
-//! Requests start in the order in which they came, and their handlers are polled here, on the
-//! connection's own task. Only a Produce that waits (for a sync or for replicas) overlaps what
-//! follows, and only another Produce: any other request starts after all earlier ones have
-//! finished, so that a client reads its own writes. A client that does not read its answers is
-//! not read from either, nor one that is throttled, until its time is over (KIP-219).
+//! Requests start in arrival order, their handlers are polled on this task, and responses are sent in order. Only a
+//! Produce can overlap with an earlier request, and only with a Produce that waits for fsync or replication. Any other
+//! request starts after all earlier ones have finished, so a client reads its own writes. The task stops reading while
+//! the client does not read its responses or is throttled (KIP-219).
 
 pub mod acceptor;
 pub mod pending;
@@ -43,32 +42,32 @@ use crate::net::NetContext;
 use crate::net::open_connections::ConnectionPermit;
 use crate::response::Fault;
 
-/// When this much waits to be written, no further request is started.
+/// No new request starts while more than this many bytes are unsent.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// A connection that has sent many requests at once starts so many before others have their turn.
+/// The number of pipelined requests that a connection starts before it yields to other tasks.
 const REQUESTS_A_TURN: usize = 64;
 
 /// The time between an isolated broker's last response and the end of the connection. If librdkafka loses its last
 /// connection while it still processes a Metadata response, it cancels its rebootstrap and never starts another.
 const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
 
-/// When answers of others need the memory, a client may leave its own unread for this time. One that has closed
-/// its sending side is given an answer that takes no longer.
+/// How long a client may leave responses unread when response memory is low. It is also how long a half-closed
+/// connection waits for a pending response.
 const STALLED_TIME: Duration = Duration::from_secs(30);
 
 /// How long a connection that holds processing memory may take to read its responses while other requests wait for it.
 const CHARGED_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// So long it is given an answer that waits for others to do something: the usual wait of a Fetch is shorter, and who
-/// has gone altogether leaves no socket behind.
+/// How long a half-closed connection waits for a long poll. This exceeds the usual wait of a Fetch, but soon frees the
+/// socket of a client that has disconnected.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 
-/// Requests up to this size that may wait for long are copied, so that the buffer they came in is
-/// free meanwhile: a consumer waits most of its time.
+/// Requests up to this size that may wait for a long time are copied, which frees the read buffer. Consumers spend most
+/// of their time in such waits.
 const COPIED_FRAME_BYTES_MAX: usize = 4 << 10;
 
-/// Why a connection ends.
+/// The reason why a connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
     #[error("the client closed it")]
@@ -103,7 +102,7 @@ pub enum End {
     Io(#[from] io::Error),
 }
 
-/// Serves one connection until it ends. `patience` is what is left for a client who has yet to say who he is.
+/// Serves one connection until it closes. `auth_deadline` is the time that the client has left to authenticate.
 pub async fn serve(
     transport: Transport,
     broker: &Broker,
@@ -180,29 +179,29 @@ struct Connection<'a> {
     input: Input,
     output: Output,
     pending: Pending<'a>,
-    /// A request has arrived that may not start yet.
+    /// Whether a complete request is waiting for earlier ones to finish.
     is_blocked: bool,
     client_has_closed: bool,
-    /// The client has yet to say who he is.
+    /// Set until the client has authenticated.
     stranger: Option<Patience>,
     is_first_frame: bool,
-    /// Requests that may start before others have their turn.
+    /// The number of requests that may start before the task yields.
     turn: usize,
-    /// Nothing is read or started before.
+    /// While throttled, nothing is read or started before this time.
     muted_until: Option<Instant>,
     idle: Duration,
     last_activity: Instant,
-    /// Fires at the latest when the connection has to be judged; see [`Connection::deadline`].
+    /// Fires no later than the next timeout check. See [`Connection::deadline`].
     timer: Pin<Box<Sleep>>,
 }
 
-/// What a waiting connection was woken for.
+/// The event that woke a waiting connection.
 enum Event {
-    /// The first answer that has to leave is there, or a request that had to wait may start.
+    /// The next response is ready, or a blocked request can start.
     Answer,
     Readable,
     Timer,
-    /// The client has closed the connection while nothing was read from it.
+    /// The client closed the connection while reading was paused.
     Closed,
 }
 
@@ -237,8 +236,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Starts what has arrived and may start. True: more could be started once the output is
-    /// written.
+    /// Starts the requests that have arrived and may start. Returns `true` if more can start after a flush or a yield.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
         loop {
             let throttle = self.pending.take_finished(&mut self.output, &self.net.answers)?;
@@ -274,7 +272,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether the time of a throttled client is over: then it is as if it had just come.
+    /// Ends throttling if its time has passed, and restarts the idle timer. Returns whether it did.
     fn unmute_if_due(&mut self) -> bool {
         let is_due = self.muted_until.is_some_and(|until| until <= Instant::now());
         if is_due {
@@ -284,7 +282,7 @@ impl Connection<'_> {
         is_due
     }
 
-    /// The next frame, if it is there and may start.
+    /// Returns the next frame if it is complete and may start.
     fn take_frame(&mut self) -> Result<Option<Bytes>, End> {
         if self.is_first_frame {
             let Some(first) = self.input.first_bytes() else { return Ok(None) };
@@ -300,13 +298,13 @@ impl Connection<'_> {
         }
         let frame = self.input.next_frame()?;
         if frame.is_some() && self.input.is_within_frame() {
-            // What lies behind it is the beginning of another.
+            // The remaining bytes start the next frame, so restart its timer.
             self.last_activity = Instant::now();
         }
         Ok(frame)
     }
 
-    /// What was answered before the request that ends the connection still leaves.
+    /// Sends the responses that are already complete before the connection closes.
     async fn end_after_flush(&mut self, end: End) -> End {
         let _ = self.pending.take_finished(&mut self.output, &self.net.answers);
         match self.flush().await {
@@ -364,20 +362,20 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether a client may leave its answers unread for longer: as long as it may be idle, unless
-    /// others need the memory.
+    /// Returns whether the client may keep leaving responses unread: up to the idle timeout, unless it holds scarce
+    /// memory.
     fn may_stall(&self, stalled: Duration) -> bool {
         stalled < self.idle && !(self.net.answers.is_short_of_room() && self.output.holds_memory())
     }
 
-    /// Waits until there is something to do, and reads what there is to read.
+    /// Waits for the next event, and reads from the socket if it is readable.
     async fn wait(&mut self) -> Result<(), End> {
         let waits_alone = self.pending.waits_alone();
         let mut may_read = !self.client_has_closed
             && self.muted_until.is_none()
             && !self.is_blocked
             && self.pending.has_room()
-            // A large frame would hold its room for as long as the request before it waits.
+            // A large frame would hold its memory for as long as the previous request waits.
             && !(waits_alone && self.input.needs_room());
         if self.pending.is_empty() || waits_alone {
             self.input.release();
@@ -411,7 +409,7 @@ impl Connection<'_> {
                     self.wait_for_memory().await?;
                     return self.read().await;
                 }
-                // No memory now: what is pending gives some back.
+                // No memory is available. The pending requests will release some.
                 Event::Readable => may_read = false,
             }
         }
@@ -424,14 +422,14 @@ impl Connection<'_> {
         } else {
             self.input.prepare().await?;
         }
-        // That wait was not the client's.
+        // The wait for memory does not count against the client.
         self.last_activity = Instant::now();
         Ok(())
     }
 
     async fn next_event(&mut self, may_read: bool) -> io::Result<Event> {
         let Self { transport, pending, timer, turn, client_has_closed, .. } = self;
-        // Behind what is not read yet lies the end of a client who has gone.
+        // While reading is paused, a disconnect is hidden behind unread bytes, so watch for it separately.
         let is_deaf = !may_read && !*client_has_closed && pending.ends_with_client();
         let mut closed = is_deaf.then(|| Box::pin(transport.closed()));
         let event = poll_fn(|cx| {
@@ -448,7 +446,7 @@ impl Connection<'_> {
             }
             let timer = timer.as_mut().poll(cx);
             if timer.is_pending() {
-                // Others have their turn now.
+                // The task is about to yield.
                 *turn = REQUESTS_A_TURN;
             }
             timer.map(|()| Ok(Event::Timer))
@@ -456,15 +454,14 @@ impl Connection<'_> {
         event.await
     }
 
-    /// Reads what is there, and does not wait for more.
+    /// Reads the available bytes without waiting.
     async fn read(&mut self) -> Result<(), End> {
         let was_within_frame = self.input.is_within_frame();
         let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));
         let Poll::Ready(read) = read.await else { return Ok(()) };
         match read {
             Ok(0) => {
-                // It may have closed its sending side only, and still wait for its answers. Of what
-                // it had begun to send nothing more will come.
+                // The client may have closed only its sending side and still expect responses. Drop any partial frame.
                 self.client_has_closed = true;
                 self.input.abandon();
                 self.last_activity = Instant::now();
@@ -484,14 +481,14 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether it is the client's turn to go on with the frame that it has begun.
+    /// Returns whether the connection is waiting for the client to complete a partial frame.
     fn waits_for_frame(&self, may_read: bool) -> bool {
         self.muted_until.is_none()
             && self.input.is_within_frame()
             && (may_read || self.pending.is_empty())
     }
 
-    /// When the connection is to be judged if nothing happens.
+    /// Returns the time of the next timeout check.
     fn deadline(&self, may_read: bool) -> Instant {
         if let Some(until) = self.muted_until {
             return until;
@@ -506,13 +503,13 @@ impl Connection<'_> {
         }
         let holds_more = self.input.is_within_frame();
         if !self.pending.is_empty() && !holds_more {
-            // The request's own timeout decides; the client may be idle meanwhile.
+            // The request's own timeout applies, and the client may be idle until then.
             return Instant::now() + self.idle;
         }
         self.last_activity + self.idle
     }
 
-    /// That time, or when somebody unknown has had his time.
+    /// Returns the earlier of `deadline` and the authentication deadline.
     fn or_end_of_patience(&self, deadline: Instant) -> Instant {
         let patience = self.stranger.as_ref().and_then(Patience::ends_at);
         patience.map_or(deadline, |end| deadline.min(end))
@@ -546,7 +543,7 @@ impl Connection<'_> {
             End::Io(error) if is_disconnect(error) => {
                 tracing::debug!(%peer, "Connection closed: {end}");
             }
-            // Who it was has been said.
+            // The rejection has already been logged.
             End::Request(Fault::Refused(_)) => {
                 tracing::debug!(%peer, "Connection closed: {end}");
             }

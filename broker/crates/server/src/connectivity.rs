@@ -3,8 +3,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `detector` | the pure failure detector |
-//! | [`monitor`] | the task that advances the detector and probes silent brokers |
-//! | [`isolation`] | what the broker stops serving while it may have been replaced |
+//! | [`monitor`] | the task that advances the detector and probes unresponsive brokers |
+//! | [`isolation`] | the partitions that the broker stops serving while it may have been replaced |
 //!
 //! A broker that reaches the controller reports its unreachable peers with each heartbeat, and the controller moves
 //! leaders and shrinks ISRs (`controller::broken_links`). A broker that does not reach the controller has to decide
@@ -53,7 +53,7 @@ impl Connectivity {
         self.detector.lock().broker_responded(broker_id);
     }
 
-    /// Records a heartbeat response. The local metadata must already include what the controller knew.
+    /// Records a heartbeat response. The local metadata must already be as recent as that response.
     pub fn controller_responded(&self, is_fenced: bool) {
         self.detector.lock().controller_responded(is_fenced);
     }

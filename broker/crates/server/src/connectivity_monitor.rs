@@ -1,4 +1,4 @@
-//! Advances the failure detector and probes silent brokers.
+//! Advances the failure detector and probes unresponsive brokers.
 //!
 //! Fetch responses already prove that a leader is reachable. Any other broker receives an ApiVersions request on a
 //! separate connection. The probe distinguishes a slow fetch from a broken link, and it notices the end of a fault

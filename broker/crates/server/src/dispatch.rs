@@ -86,7 +86,10 @@ macro_rules! handlers {
 
 api_table!(handlers);
 
-/// Starts the request in a frame.
+/// Starts processing the request in `frame`.
+///
+/// # Errors
+/// The header is malformed, the API or version is not supported, or the client has not authenticated.
 pub fn start<'a>(
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
@@ -135,7 +138,7 @@ pub fn start<'a>(
     Ok(Running::new(row, request_bytes, broker.metrics(), trace, future))
 }
 
-/// A message of a SASL mechanism without a request around it.
+/// Starts a raw SASL token that has no request header.
 fn start_bare_message<'a>(
     row: &'static Api,
     broker: &'a Broker,
@@ -158,8 +161,8 @@ fn start_bare_message<'a>(
     Running::new(row, request_bytes, broker.metrics(), trace, future)
 }
 
-/// An ApiVersions request in a version that is not served. What follows its correlation id may be
-/// of any shape and is not looked at.
+/// Returns a context if `frame` is an ApiVersions request with an unsupported version. Only the bytes up to the
+/// correlation id are parsed, because the format of the rest is unknown.
 fn newer_api_versions(connection: &Arc<ConnectionInfo>, frame: &Bytes) -> Option<RequestContext> {
     let [k0, k1, v0, v1, correlation_id @ ..] = *frame.first_chunk::<8>()?;
     let api_version = i16::from_be_bytes([v0, v1]);
@@ -176,14 +179,14 @@ fn newer_api_versions(connection: &Arc<ConnectionInfo>, frame: &Bytes) -> Option
     })
 }
 
-/// For whom a request was done. What is refused was asked by a client, whoever he says that he is.
+/// The kind of sender. An unauthorized request always counts as a client's, even if it claims to be from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asker {
     Client,
     Broker,
 }
 
-/// Ends a request that has been done.
+/// Completes a request whose handler has returned.
 fn finish(
     broker: &Broker,
     context: &RequestContext,
@@ -196,7 +199,7 @@ fn finish(
     end(broker, context, request_bytes, answer, asker)
 }
 
-/// Tells the quota of the request, and the client what the quota says.
+/// Records the request's quota usage, sets the throttle time and encodes the response.
 fn end(
     broker: &Broker,
     context: &RequestContext,
@@ -222,7 +225,7 @@ fn end(
         is_between_brokers: asker == Asker::Broker,
     });
     if let Some(told_ms) = answer.throttle_time_ms() {
-        // The controller may have something to say, too.
+        // The handler may have set a throttle time for the controller mutation quota.
         throttle = throttle.max(Duration::from_millis(u64::try_from(*told_ms).unwrap_or(0)));
         *told_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
@@ -236,7 +239,7 @@ fn has_broker_client_id(context: &RequestContext) -> bool {
     suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// Whether the request in this frame may start while another one like it waits.
+/// Returns whether the request in `frame` may start while another overlapping request waits.
 pub fn overlaps(frame: &[u8]) -> bool {
     let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
     key.and_then(ApiKey::from_code)

@@ -1,4 +1,4 @@
-//! The errors of the layers below as Kafka's error codes: the only place that knows both.
+//! Maps the errors of the storage, replication and controller layers to Kafka's error codes.
 
 use broker_config::alter::AlterError;
 use controller::ControllerError;
@@ -8,8 +8,9 @@ use storage::log::producer_state::ProducerStateError;
 use storage::log::retention::DeleteRecordsError;
 use storage::{AppendError, NotDurable, ReadError, SegmentError};
 
-/// Errors that become a code of a response.
+/// An error that maps to a Kafka error code.
 pub trait ToErrorCode {
+    /// Returns the error code for the response.
     fn error_code(&self) -> ErrorCode;
 }
 
@@ -83,7 +84,7 @@ impl ToErrorCode for DeleteRecordsError {
     }
 }
 
-/// Kafka's sentence for UNKNOWN_TOPIC_OR_PARTITION, where an answer has room for one.
+/// Kafka's message for `UNKNOWN_TOPIC_OR_PARTITION`, for responses that have a message field.
 pub const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 
 /// Returns Kafka's message for an error code, or `None` for a code that Kafka usually sends without one. Clients then
@@ -114,7 +115,7 @@ impl ToErrorCode for ControllerError {
     fn error_code(&self) -> ErrorCode {
         match self {
             ControllerError::NotController { .. } => ErrorCode::NotController,
-            // Whether it happened is not known: a client that repeats it finds out.
+            // The change may or may not have been applied. The client finds out by retrying.
             ControllerError::OutcomeUnknown => ErrorCode::RequestTimedOut,
             ControllerError::NoSpace => ErrorCode::KafkaStorageError,
             ControllerError::TooLarge { .. } => ErrorCode::RecordListTooLarge,

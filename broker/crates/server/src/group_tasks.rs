@@ -18,10 +18,10 @@ use tokio::time::timeout;
 use crate::share::context::ShareContext;
 use crate::share::persister;
 
-/// How long a share coordinator may be away before members go on without its partitions.
+/// How long members wait for a share coordinator before they get an assignment without its partitions.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Does what the machines order, until the coordinator stops. To be spawned once.
+/// Runs background tasks until the coordinator stops. Spawn it once.
 pub async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
     loop {
         let orders = context.groups.orders().await;
@@ -41,15 +41,15 @@ pub async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
                 });
                 continue;
             }
-            // Each of them is bounded by its group, and a group has one at a time.
+            // A task's cost is bounded by its group's size, and each group has at most one task.
             let authorizer = authorizer.clone();
             tokio::task::spawn_blocking(move || solve(&context.groups, &*authorizer, ordered));
         }
     }
 }
 
-/// All at once; gives those partitions that they know of now. Members wait for that, so one that is away is asked again
-/// later.
+/// Initializes share partitions concurrently and returns those that succeeded. Members are waiting, so an unreachable
+/// coordinator is retried later.
 async fn tell_share_coordinators(
     context: &Arc<ShareContext>,
     group: &StrBytes,

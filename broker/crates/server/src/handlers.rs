@@ -1,8 +1,8 @@
-//! The answers: one file for each API, named like its messages.
+//! Request handlers: one file per API, named after its messages.
 //!
-//! A handler is `pub async fn handle(broker: &Broker, context: &RequestContext, request:
-//! api::Request) -> api::Response`. What a version lacks, the codec leaves out, so handlers speak
-//! of versions only where a version means something else.
+//! A handler is `pub async fn handle(broker: &Broker, context: &RequestContext, request: api::Request) ->
+//! api::Response`. The codec omits the fields that a version lacks, so handlers check the version only where its
+//! semantics differ.
 
 pub mod absent;
 pub mod add_offsets_to_txn;

@@ -1,19 +1,18 @@
-//! Taking over the data of a stopped Apache Kafka node: `barnabas storage import`.
+//! `barnabas storage import`: imports the data of a stopped Apache Kafka node in place.
 //!
-//! [`plan`] looks at everything and changes nothing: it either knows how to go on with this data or
-//! names all that stands against it. [`Plan::carry_out`] then writes one folder, our own metadata,
-//! which appears in one step. Everything else stays as it is: partition logs are served where they
-//! lie, `meta.properties` goes on being Kafka's, `__cluster_metadata-0` is never written.
+//! [`plan`] validates everything and changes nothing. It returns either a plan or all errors. [`ImportPlan::execute`]
+//! then atomically creates one folder, the Barnabas metadata. Everything else is untouched: partition logs are served
+//! in place, `meta.properties` stays in Kafka's format, and `__cluster_metadata-0` is never written.
 //!
-//! | module | looks at |
+//! | module | checks |
 //! |---|---|
-//! | [`directories`] | whose the directories are, that nobody uses them, that Kafka stopped cleanly |
-//! | [`partitions`] | where each partition lies, and that no transaction is open in it |
-//! | [`coordinators`] | groups in `__consumer_offsets`, transactions in `__transaction_state` |
-//! | [`report`] | what the user is told |
-//! | [`witness`] | later, at each start: that Kafka has not run since |
+//! | [`directories`] | the directories' cluster and node, that they are unused, and that Kafka shut down cleanly |
+//! | [`partitions`] | the location of each partition, and that it has no open transaction |
+//! | [`coordinators`] | groups in `__consumer_offsets` and transactions in `__transaction_state` |
+//! | [`report`] | the summary for the operator |
+//! | [`witness`] | at each later startup, that Kafka has not run since the import |
 //!
-//! What the metadata itself says against it is found by [`controller::import`].
+//! [`controller::import`] validates the metadata itself.
 
 mod coordinators;
 mod directories;
@@ -40,22 +39,22 @@ use directories::Directories;
 pub use report::Report;
 pub use witness::{WitnessError, check as kafka_has_not_run_since};
 
-/// A cluster of many partitions may have as many obstacles.
+/// The maximum number of errors to print, because there can be one per partition.
 const OBSTACLES_SHOWN: usize = 50;
 
-/// Where Kafka's data lies.
+/// The location of Kafka's data.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`; the first log directory if not set.
     pub metadata_dir: Option<PathBuf>,
-    /// What the directories must be of, where a configuration says so.
+    /// The expected node id and cluster id of the directories, if they are configured.
     pub node_id: Option<i32>,
     pub cluster_id: Option<String>,
 }
 
-/// `barnabas storage import`, as it was called.
+/// The arguments of `barnabas storage import`.
 #[derive(Debug)]
 pub struct Import {
     /// A `server.properties`, or a log directory.
@@ -65,7 +64,7 @@ pub struct Import {
     pub dry_run: bool,
 }
 
-/// A take-over that nothing stands against.
+/// An import that has passed all checks.
 #[derive(Debug)]
 pub struct Plan {
     pub report: Report,
@@ -75,7 +74,7 @@ pub struct Plan {
     directories: Directories,
 }
 
-/// Why there is no take-over: at least one sentence, each with what to do about it.
+/// The reasons that an import is not possible: at least one message, each with its fix.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Obstacles(pub Vec<String>);
 
@@ -84,7 +83,7 @@ impl Obstacles {
         Self(vec![obstacle.to_string()])
     }
 
-    /// `Err` if there are any.
+    /// Returns `Err` if there is any error.
     fn check(self) -> Result<(), Self> {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
@@ -104,10 +103,10 @@ impl fmt::Display for Obstacles {
 }
 
 impl Import {
-    /// Does it, or only looks. Returns what to tell the user.
+    /// Runs the import, or only its checks for a dry run. Returns the report to print.
     ///
     /// # Errors
-    /// All obstacles, or why the metadata could not be written.
+    /// All failed checks, or the reason that the metadata could not be written.
     pub fn run(&self) -> Result<String, String> {
         let source = self.source()?;
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
@@ -137,13 +136,14 @@ impl Import {
             overrides: self.overrides.clone(),
             environment: self.environment.clone(),
         };
-        // What would keep the server from starting keeps the import from happening.
+        // A config that would keep the server from starting also fails the import.
         let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
         Ok(Source::of(&loaded.config))
     }
 }
 
 impl Source {
+    /// Returns the directories and ids from a broker config.
     pub fn of(config: &BrokerConfig) -> Self {
         Self {
             log_dirs: config.storage.log_dirs.clone(),
@@ -159,16 +159,15 @@ impl Source {
     }
 }
 
-/// At a start: takes over what `kafka-storage.sh format` has made, if no Kafka has run on it and
-/// neither have we.
+/// At startup, imports directories that `kafka-storage.sh format` created and on which no broker has run yet.
 ///
 /// # Errors
-/// All obstacles, or why the metadata could not be written. Kafka can go on with the directories.
+/// All failed checks, or the reason that the metadata could not be written. Kafka can still use the directories.
 pub fn take_over_formatted(fs: &dyn Fs, mut source: Source) -> Result<(), String> {
     if !is_newly_formatted(fs, &source)? {
         return Ok(());
     }
-    // Directories that came later are formatted by the start; without any, one is missing.
+    // Startup formats directories that were added later. If none is formatted, a directory is missing.
     source.log_dirs.retain(|dir| has(fs, dir, META_PROPERTIES_FILE));
     if source.log_dirs.is_empty() {
         return Ok(());
@@ -180,10 +179,10 @@ pub fn take_over_formatted(fs: &dyn Fs, mut source: Source) -> Result<(), String
     plan.carry_out(fs)
 }
 
-/// Whether the metadata are what `kafka-storage.sh format` has made, and nobody has run on them.
+/// Returns whether the metadata comes from `kafka-storage.sh format` and no broker has run on it.
 ///
 /// # Errors
-/// They cannot be read.
+/// The metadata cannot be read.
 pub fn is_newly_formatted(fs: &dyn Fs, source: &Source) -> Result<bool, String> {
     let metadata_dir = source.metadata_dir().map_err(|error| error.to_string())?;
     if has(fs, metadata_dir, METADATA_FOLDER) {
@@ -198,8 +197,8 @@ pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> bool {
     has(fs, metadata_dir, KAFKA_METADATA_FOLDER) && !has(fs, metadata_dir, METADATA_FOLDER)
 }
 
-/// The SCRAM credentials that `kafka-storage.sh format --add-scram` has written, if nobody has run since. A node
-/// of several takes over nothing else: each was formatted by itself.
+/// Returns the SCRAM credentials from `kafka-storage.sh format --add-scram`, if no broker has run since. A node of a
+/// multi-node cluster imports nothing else, because each node was formatted separately.
 ///
 /// # Errors
 /// The metadata cannot be read.
@@ -226,10 +225,10 @@ fn formatted(fs: &dyn Fs, metadata_dir: &Path) -> Result<Option<KafkaMetadataLog
     KafkaMetadataLog::read_formatted(fs, metadata_dir).map_err(Obstacles::one)
 }
 
-/// Looks at everything. Directories that have a lock file stay locked as long as the plan is kept.
+/// Runs all checks. Directories that have a lock file stay locked while the plan exists.
 ///
 /// # Errors
-/// All obstacles that were found.
+/// All failed checks.
 pub fn plan(fs: &dyn Fs, source: &Source) -> Result<Plan, Obstacles> {
     let formatted = formatted(fs, source.metadata_dir()?)?;
     let is_unused = formatted.is_some();
@@ -279,13 +278,13 @@ pub fn plan(fs: &dyn Fs, source: &Source) -> Result<Plan, Obstacles> {
 }
 
 impl Plan {
-    /// Writes our metadata: afterwards this node is Barnabas's.
+    /// Writes the Barnabas metadata, which completes the import.
     ///
     /// # Errors
-    /// It could not be written; then it is not there, and all is as before.
+    /// The metadata could not be written. Nothing has changed in that case.
     pub fn carry_out(mut self, fs: &dyn Fs) -> Result<(), String> {
         self.directories.lock_all(fs).map_err(|obstacles| obstacles.to_string())?;
-        // Kafka may have come and gone before the last lock was taken.
+        // Kafka may have started and stopped before the last lock was taken.
         let now = witness::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
         if now != self.witness {
             return Err(
@@ -303,7 +302,7 @@ fn is_partition(folder: &Path) -> bool {
     TopicPartition::from_dir_name(&name.to_string_lossy()).is_some()
 }
 
-/// `<dir>/<name>` for a sentence.
+/// Formats `<dir>/<name>` for a message.
 fn shown(dir: &Path, name: &str) -> String {
     dir.join(name).display().to_string()
 }

@@ -1,10 +1,10 @@
 //! Redirects clients away from a broker that may have been replaced without knowing it.
 //!
-//! A broker without heartbeat responses cannot tell whether it is cut off or all controllers are down. Its followers
-//! show the difference, because they stop fetching when another broker is elected. The broker therefore *suspends*
-//! each partition whose possible successors have stopped fetching: requests fail with NOT_LEADER_OR_FOLLOWER, or with
-//! NOT_COORDINATOR for an internal topic. Followers can still fetch, and the partition resumes when they do or when
-//! the controller responds.
+//! A broker without heartbeat responses cannot determine whether it is isolated or all controllers are down. Its
+//! followers show the difference, because they stop fetching when another broker is elected. The broker therefore
+//! *suspends* each partition whose possible successors have stopped fetching: requests fail with
+//! NOT_LEADER_OR_FOLLOWER, or with NOT_COORDINATOR for an internal topic. Followers can still fetch, and the partition
+//! resumes when they do or when the controller responds.
 //!
 //! Suspension is for availability only. Safety rests on leader epochs and the ISR, never on these timeouts.
 
@@ -132,7 +132,7 @@ pub fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) 
 }
 
 /// Closes the connection after a Metadata or FindCoordinator response if this broker is isolated. The Java client and
-/// librdkafka keep asking a broker that they are connected to, whatever it responds.
+/// librdkafka keep sending requests to a connected broker, regardless of its responses.
 pub fn redirect<R>(broker: &Broker, context: &RequestContext, response: R) -> MaybeLast<R> {
     let age = context.received.saturating_duration_since(context.connection.opened);
     if broker.connectivity().is_isolated() && age >= CONNECTION_GRACE {

@@ -1,5 +1,4 @@
-//! The connections by which coordinators and the leaders of partitions speak to each other: one to each
-//! broker, made when it is first needed and kept.
+//! Inter-broker connections for coordinators and partition leaders: one per broker, opened on first use and kept.
 //!
 //! A broker never connects to itself. A single node has no credentials for its own listener, so callers handle the
 //! local case in-process.
@@ -11,13 +10,14 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::node::NodeContext;
 
-/// A partition, by topic and number.
+/// A topic name and a partition index.
 pub type Place = (StrBytes, i32);
 
-/// Asks the leader of partitions, for as long as it leads all of them.
+/// Sends a request to the leader of `partitions`, and waits for as long as it leads all of them.
 ///
-/// After an error the request may still be delivered, at any later time. The receiver must be able to
-/// reject it: docs/PROOFS.md lists the fence of each request.
+/// # Errors
+/// The leader is unknown, unreachable or has changed. The request may still be delivered at any later time, so the
+/// receiver must be able to reject it: docs/PROOFS.md lists the fence of each request.
 pub async fn ask_leader<R: Request>(
     node: &NodeContext,
     leader: i32,
@@ -28,7 +28,7 @@ pub async fn ask_leader<R: Request>(
     let client = link(node, leader).ok_or(ErrorCode::LeaderNotAvailable)?;
     let answer = tokio::select! {
         answer = client.call(version, request) => answer,
-        // It may be frozen, and hold its connections.
+        // A frozen broker may keep its connections open.
         () = deposed(node, leader, places) => return Err(ErrorCode::NotLeaderOrFollower),
         () = node.connectivity.until_unreachable(leader) => return Err(ErrorCode::NetworkException),
     };
@@ -56,7 +56,7 @@ pub(crate) fn link(node: &NodeContext, id: i32) -> Option<Client> {
     links.get(&id).cloned()
 }
 
-/// Waits until a broker does not lead all of these partitions any more.
+/// Waits until `leader` no longer leads all of these partitions.
 async fn deposed(node: &NodeContext, leader: i32, places: &[Place]) {
     loop {
         let image = node.image();
@@ -68,7 +68,7 @@ async fn deposed(node: &NodeContext, leader: i32, places: &[Place]) {
             return;
         }
         if node.controller.applied(image.last_applied.index + 1).await.is_err() {
-            // This node stops: nothing changes any more.
+            // This node is shutting down, so the metadata will not change again.
             return;
         }
     }

@@ -1,11 +1,9 @@
-//! Metrics: counters that the request path moves, and gauges that are asked for when somebody
-//! looks.
+//! Prometheus metrics: counters that the request path updates, and gauges that are collected at scrape time.
 //!
-//! Counting is one relaxed atomic addition and never allocates once an API or a topic has been
-//! seen. Everything that has a value at any moment (log sizes, lag, connections) is not stored
-//! here: whoever owns it implements [`Gauges`] and is asked at scrape time. Names are those of
-//! Kafka's metrics as the common JMX exporter rules write them, so that dashboards fit; the names
-//! of `kafka_exporter` are used for offsets and lag.
+//! Counting is one relaxed atomic addition, and does not allocate once an API or a topic has been seen. Current values
+//! such as log sizes, lag and connections are not stored here: their owners implement [`Gauges`]. Names follow Kafka's
+//! metrics under the common JMX exporter rules, so that existing dashboards work. Offsets and lag use the names of
+//! `kafka_exporter`.
 
 pub mod cleaner;
 pub mod controller;
@@ -29,9 +27,9 @@ pub use shares::ShareMetrics;
 pub use topics::{TopicCounters, TopicMetrics};
 pub use transactions::TransactionMetrics;
 
-/// Something that has values at any moment.
+/// A source of gauges that is queried at scrape time.
 pub trait Gauges: Send + Sync {
-    /// Writes the values of now. Called on the metrics connection's task; must not block for long.
+    /// Writes the current values. Runs on the metrics connection's task and must not block for long.
     fn collect(&self, out: &mut Exposition);
 }
 
@@ -42,7 +40,7 @@ pub struct Metrics {
     pub topics: TopicMetrics,
     pub transactions: TransactionMetrics,
     pub shares: ShareMetrics,
-    /// Shared with those who let clients in, also before there is a broker.
+    /// Shared with the authentication code, which runs before the broker exists.
     pub logins: Arc<LoginMetrics>,
     /// Console requests that exceeded a size limit or their user's share.
     pub http_requests_rejected: AtomicU64,
@@ -56,16 +54,17 @@ impl std::fmt::Debug for Metrics {
 }
 
 impl Metrics {
+    /// Creates metrics with all counters at zero.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Has `gauges` asked at every scrape from now on.
+    /// Adds `gauges` to every future scrape.
     pub fn register(&self, gauges: Arc<dyn Gauges>) {
         self.gauges.lock().push(gauges);
     }
 
-    /// Everything as Prometheus text (version 0.0.4).
+    /// Returns all metrics in the Prometheus text format, version 0.0.4.
     pub fn scrape(&self, now: Instant) -> String {
         let mut out = Exposition::default();
         self.requests.collect(now, &mut out);
@@ -80,7 +79,7 @@ impl Metrics {
             self.http_requests_rejected.load(Ordering::Relaxed),
         );
         process::collect(&mut out);
-        // Not under the lock: collecting takes others.
+        // Release the lock first, because collectors take other locks.
         let gauges = self.gauges.lock().clone();
         for gauges in gauges {
             gauges.collect(&mut out);

@@ -1,8 +1,8 @@
-//! The network: listeners, connections, frames.
+//! The network layer: listeners, connections and framing.
 //!
-//! One task serves one connection: it reads, starts the requests in order, polls their handlers
-//! itself (no hop to another task), and writes the answers in order. What a stranger can make it
-//! keep is bounded: see [`budget`], [`pace`], [`open_connections`], [`input`], [`pending`], [`processing`] and [`output`].
+//! Each connection has one task. It reads requests, starts them in order, polls their handlers inline, and writes the
+//! responses in order. The resources that a client can hold are bounded: see [`budget`], [`min_read_rate`],
+//! [`open_connections`], [`input`], [`pending`], [`processing`] and [`output`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ mod tests;
 
 use self::open_connections::OpenConnections;
 
-/// The settings of connections. They hold for connections that come after a change.
+/// The connection configs. A change applies only to new connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetSettings {
     /// `socket.request.max.bytes`.
     pub frame_bytes_max: usize,
-    /// `sasl.server.max.receive.size`: the same for who has not authenticated yet.
+    /// `sasl.server.max.receive.size`, the frame size limit before authentication.
     pub stranger_bytes_max: usize,
     /// `connections.max.idle.ms`.
     pub idle_max: Duration,
@@ -39,20 +39,20 @@ pub struct NetSettings {
     pub receive_buffer_bytes: Option<usize>,
 }
 
-/// What all connections share.
+/// The state shared by all connections.
 #[derive(Debug)]
 pub struct NetContext {
     pub pool: Arc<BufferPool>,
     pub budget: MemoryBudget,
-    /// For requests of those who have not authenticated yet: nobody else waits for what they hold.
+    /// A separate budget for requests from unauthenticated connections, so that they cannot block other clients.
     pub strangers: MemoryBudget,
-    /// For answers that wait to be read: its room, which is as large as that for large requests.
+    /// The budget for unsent responses. Its capacity equals that for large requests.
     pub answers: MemoryBudget,
-    /// The budget for decoding and processing requests. It is as large as the room for large requests.
+    /// The budget for decoding and processing requests. Its capacity equals that for large requests.
     pub processing: ProcessingBudget,
     pub open_connections: Arc<OpenConnections>,
     pub refusals: Refusals,
-    /// Requests that have started and wait for something.
+    /// The number of started requests that are waiting to complete.
     pub waiting: AtomicUsize,
     /// Each client connection holds a receiver, so `closed()` completes when no client is connected.
     pub clients: watch::Sender<()>,
@@ -61,7 +61,7 @@ pub struct NetContext {
     draining: AtomicBool,
 }
 
-/// Which limit a connection meets.
+/// The limit that caused a connection to be rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooManyConnections {
     #[error("the broker already has {0} connections (max.connections)")]
@@ -78,16 +78,16 @@ pub enum TooManyConnections {
     Strangers(usize),
 }
 
-/// Says once in a while that connections are refused, not for each one.
+/// Counts rejected connections and logs a sample of them.
 #[derive(Debug, Default)]
 pub struct Refusals {
     count: AtomicU64,
 }
 
-/// Those who have not authenticated yet have this part of the memory for requests, beside it.
+/// Unauthenticated connections get an additional budget of this fraction of the request memory.
 const STRANGERS_DIVISOR: u64 = 8;
 
-/// One refusal in this many is logged.
+/// One in this many rejections is logged.
 const REFUSALS_A_LINE: u64 = 1000;
 
 impl Default for NetSettings {
@@ -103,6 +103,7 @@ impl Default for NetSettings {
 }
 
 impl NetContext {
+    /// Creates the shared state. The other budgets are sized from `budget`.
     pub fn new(
         settings: NetSettings,
         budget: MemoryBudget,
@@ -124,30 +125,34 @@ impl NetContext {
         }
     }
 
+    /// Returns the current connection configs.
     pub fn settings(&self) -> Arc<NetSettings> {
         self.settings.load_full()
     }
 
+    /// Replaces the configs for new connections.
     pub fn set_settings(&self, settings: NetSettings) {
         self.settings.store(Arc::new(settings));
     }
 
-    /// A number for the next connection, unique in this process.
+    /// Returns a connection ID that is unique in this process.
     pub fn next_connection_id(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// No request starts from now on.
+    /// Stops all connections from starting new requests.
     pub fn start_draining(&self) {
         self.draining.store(true, Ordering::Release);
     }
 
+    /// Returns whether the node is shutting down and starts no new requests.
     pub fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Acquire)
     }
 }
 
 impl Refusals {
+    /// Records a rejected connection.
     pub fn report(&self, peer: SocketAddr, reason: &TooManyConnections) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         if count.is_multiple_of(REFUSALS_A_LINE) {

@@ -1,5 +1,5 @@
-//! Producer ids for idempotent producers, taken from the controller in blocks. One block is kept in reserve,
-//! so that new producers begin also while no controller decides.
+//! Producer ids, allocated from the controller in blocks. One block is kept in reserve, so that new producers can start
+//! while there is no active controller.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use controller::command::{Command, Outcome, ProducerIdsBlock};
 use controller::{ApiError, ControllerError, ControllerHandle};
 use tokio::sync::{Mutex, Notify};
 
-/// Gives out producer ids that no other producer of the cluster has.
+/// Hands out producer ids that are unique in the cluster.
 #[derive(Debug)]
 pub struct ProducerIds {
     broker_id: i32,
     controller: ControllerHandle,
     blocks: Mutex<Blocks>,
-    /// The reserve was taken.
+    /// Notified when the reserve block is taken.
     taken: Notify,
     epoch: BrokerEpoch,
 }
 
 #[derive(Debug)]
 struct Blocks {
-    /// What is left of the one in use.
+    /// The remaining ids of the block in use.
     current: ProducerIdsBlock,
     reserve: Option<ProducerIdsBlock>,
 }
 
-/// Between two attempts to get a block.
+/// The backoff between attempts to allocate a block.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Why there is no producer id.
+/// The reason that no producer id could be allocated.
 #[derive(Debug, thiserror::Error)]
 pub enum NoProducerId {
     #[error(transparent)]
@@ -39,13 +39,17 @@ pub enum NoProducerId {
 }
 
 impl ProducerIds {
+    /// Creates a manager without any block.
     pub fn new(broker_id: i32, controller: ControllerHandle, epoch: BrokerEpoch) -> Self {
         let current = ProducerIdsBlock { first: 0, len: 0 };
         let blocks = Mutex::new(Blocks { current, reserve: None });
         Self { broker_id, controller, blocks, taken: Notify::new(), epoch }
     }
 
-    /// The next id. Waits for the controller only where the reserve is used up too.
+    /// Returns the next id. Waits for the controller only if the reserve is used up too.
+    ///
+    /// # Errors
+    /// The controller is unavailable or rejected the allocation.
     pub async fn next(&self) -> Result<i64, NoProducerId> {
         let mut blocks = self.blocks.lock().await;
         if blocks.current.len == 0 {
@@ -61,7 +65,7 @@ impl ProducerIds {
         Ok(id)
     }
 
-    /// Fills the reserve whenever it was taken, until the controller stops.
+    /// Refills the reserve whenever it is taken, until the controller stops.
     pub async fn keep_reserve(&self) {
         loop {
             if self.blocks.lock().await.reserve.is_none() {

@@ -1,5 +1,5 @@
-//! This node's way to the other nodes of the metadata quorum: who it says it is, its connections, and
-//! how it finds the cluster it belongs to. What the quorum decides is the controller's matter.
+//! The transport between the nodes of the metadata quorum: this node's identity, its connections, and the cluster
+//! bootstrap. The quorum logic itself is in the `controller` crate.
 
 pub mod brokers;
 pub mod forming;
@@ -16,25 +16,26 @@ use controller::formation::{Greeting, Membership};
 use controller::image::voters::Voter;
 use parking_lot::Mutex;
 
-/// Controllers of which others tell where they are. Each greeting passes them on, and has to stay short.
+/// The maximum number of controller addresses learned from peers. Every handshake includes them and must stay small.
 const HEARD_OF_MAX: usize = 64;
 
-/// Who this node is to the others.
+/// The identity and cluster state that this node presents to its peers.
 #[derive(Debug)]
 pub struct Identity {
     me: Voter,
-    /// The cluster that the directories or the configuration name, before it is found.
+    /// The cluster ID from the directories or the configuration, used until the cluster is found.
     expected: Option<Arc<str>>,
     /// Whether the log directories held partitions at startup.
     has_logs: bool,
     cluster_id: OnceLock<Arc<str>>,
-    /// What its metadata say of the quorum.
+    /// The cluster membership according to this node's metadata.
     membership: ArcSwapOption<Membership>,
-    /// Where controllers say that they are, for those that the configuration does not list.
+    /// The advertised controller addresses, used for controllers that the configuration does not list.
     addresses: Mutex<BTreeMap<i32, Address>>,
 }
 
 impl Identity {
+    /// Creates an identity with no cluster yet. `expected` is the cluster ID from the directories or the configuration.
     pub fn new(me: Voter, expected: Option<Arc<str>>) -> Self {
         Self {
             me,
@@ -52,26 +53,27 @@ impl Identity {
         Self { has_logs, ..self }
     }
 
+    /// Returns this node's ID and metadata directory ID.
     pub fn me(&self) -> Voter {
         self.me
     }
 
-    /// The cluster whose node this is, from when it is known.
+    /// Returns the ID of this node's cluster, once it is known.
     pub fn cluster_id(&self) -> Option<&Arc<str>> {
         self.cluster_id.get()
     }
 
-    /// From now on this is a node of that cluster. The first call counts.
+    /// Sets the cluster ID. Only the first call has an effect.
     pub fn belong_to(&self, cluster_id: Arc<str>) {
         let _first = self.cluster_id.set(cluster_id);
     }
 
-    /// What this node answers to greetings from now on.
+    /// Sets the membership that this node reports in handshakes.
     pub fn set_membership(&self, membership: Membership) {
         self.membership.store(Some(Arc::new(membership)));
     }
 
-    /// Keeps up with the metadata.
+    /// Updates the controller addresses and the membership from a new image.
     pub fn follow(&self, image: &MetadataImage) {
         let registered = image.controllers.iter().filter_map(|controller| {
             let at = controller.endpoint.as_ref()?;
@@ -87,18 +89,18 @@ impl Identity {
         }
     }
 
-    /// Where a controller says that it is.
+    /// Returns the advertised address of a controller.
     pub fn address_of(&self, node_id: i32) -> Option<Address> {
         self.addresses.lock().get(&node_id).cloned()
     }
 
-    /// All that is known of that.
+    /// Returns all known controller addresses.
     pub fn addresses(&self) -> BTreeMap<i32, Address> {
         self.addresses.lock().clone()
     }
 
-    /// Takes over what another node knows of that: of itself it knows best, and of others what this one
-    /// has heard goes first.
+    /// Merges the controller addresses from a peer's handshake. The peer's own address replaces a known one, unless a
+    /// different voter has its node ID. For other nodes, known addresses take precedence.
     pub fn hear_of(&self, from: Voter, addresses: impl IntoIterator<Item = (i32, Address)>) {
         let members = self.membership.load();
         let mut voters = members.iter().flat_map(|known| &known.voters);
@@ -116,7 +118,7 @@ impl Identity {
         }
     }
 
-    /// What this node says of itself now.
+    /// Returns the current information for a handshake.
     pub fn greeting(&self) -> Greeting {
         let member_of = self.membership.load_full().map(|known| Membership::clone(&known));
         let belongs_to = self.cluster_id().or(self.expected.as_ref()).cloned();

@@ -1,19 +1,17 @@
-//! What the use of the broker costs a client (KIP-13, 55, 124, 219): nobody takes so much that others
-//! starve.
+//! Client and connection quotas (KIP-13, KIP-55, KIP-124, KIP-219).
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `quota/rate.rs` | how fast something goes, measured as Kafka does |
-//! | `quota/meters.rs` | who has used how much |
-//! | `quota/clients.rs` | bytes produced and fetched, processor time: who is throttled, and for how long |
-//! | `quota/connections.rs` | how fast connections come |
-//! | `quota/addresses.rs` | which addresses have a limit |
-//! | `quota/cpu_time.rs` | what a connection takes of the processor |
+//! | `quota/rate.rs` | windowed rates, computed as in Kafka |
+//! | `quota/meters.rs` | the usage of each quota entity |
+//! | `quota/clients.rs` | produce, fetch and request quotas, and throttle times |
+//! | `quota/connections.rs` | connection creation rates |
+//! | `quota/addresses.rs` | per-IP limits and hostname resolution |
+//! | `quota/cpu_time.rs` | the CPU time of a connection |
 //!
-//! The request wrapper ([`crate::dispatch`]) tells the [`Quota`] of every request. Where it answers
-//! with a time, the client is told (`throttle_time_ms`), and its connection is not read from for so
-//! long (KIP-219). Which quotas apply to whom stands in the metadata
-//! ([`controller::image::client_quotas`]).
+//! The dispatcher ([`crate::dispatch`]) reports every request to the [`Quota`]. If that returns a throttle time, the
+//! response carries it as `throttle_time_ms` and the connection is muted for that long (KIP-219). The configured quotas
+//! are in the metadata ([`controller::image::client_quotas`]).
 
 mod addresses;
 pub mod clients;
@@ -37,7 +35,7 @@ use protocol_codec::ApiKey;
 pub use clients::{Account, ClientQuotas};
 pub use connections::{Arrival, ConnectionRates};
 
-/// All that this broker measures, and the limits that are set for it.
+/// The client and connection quotas of this broker.
 #[derive(Debug)]
 pub struct Quotas {
     pub clients: ClientQuotas,
@@ -45,6 +43,7 @@ pub struct Quotas {
 }
 
 impl Quotas {
+    /// Creates the quota managers, with no client quotas set.
     pub fn new(clock: Clock, config: &BrokerConfig) -> Self {
         let windows = config.quotas.clients;
         Self {
@@ -53,43 +52,43 @@ impl Quotas {
         }
     }
 
-    /// Takes over what operators have set.
+    /// Applies the quotas from the metadata.
     pub fn follow(&self, image: &ClientQuotasImage) {
         self.clients.follow(image);
         self.connections.follow(image);
     }
 }
 
-/// One request, as far as it costs.
+/// The resource usage of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage<'a> {
     pub connection: &'a ConnectionInfo,
     /// Empty if the client has none.
     pub client_id: &'a str,
     pub api: ApiKey,
-    /// Bytes of the request's frame.
+    /// The size of the request frame.
     pub request_bytes: usize,
-    /// Bytes of the records that a share consumer has got. They are its own by now, so it pays afterwards.
+    /// The record bytes that a share consumer acquired. They are already locked for it, so it is throttled afterwards.
     pub acquired_bytes: usize,
     /// False for a produce with acks=0.
     pub is_answered: bool,
-    /// What brokers ask each other never waits: clients would wait for it.
+    /// Inter-broker requests are never throttled, because that would delay clients too.
     pub is_between_brokers: bool,
 }
 
-/// Decides who is slowed down. Asked once a request, on the request path: it must not block.
+/// Decides whether to throttle a client. It runs on the request path and must not block.
 pub trait Quota: Debug + Send + Sync {
-    /// Takes the usage down. Returns for how long the client is to be silent, zero for not at all.
+    /// Records the usage and returns the throttle time, which is zero within the quota.
     fn record(&self, usage: &Usage<'_>) -> Duration;
 
-    /// The most bytes that a client may fetch at once: more would keep it silent for longer than it waits
-    /// for an answer.
+    /// Returns the maximum bytes per fetch. A larger response would throttle the client for longer than its request
+    /// timeout.
     fn fetch_bytes_max(&self, _connection: &ConnectionInfo, _client_id: &str) -> usize {
         usize::MAX
     }
 
-    /// A consumer is about to get so many bytes of records. If that is too much for it, nothing is taken down,
-    /// and the answer must be without them: for so long there are none for it, by whatever connection.
+    /// Records a fetch of `bytes` if it fits into the quota, and returns zero. Otherwise it records nothing and returns
+    /// the throttle time, and the response must omit the records. This holds across all of the client's connections.
     fn admit_fetch(
         &self,
         _connection: &ConnectionInfo,
@@ -99,7 +98,7 @@ pub trait Quota: Debug + Send + Sync {
         Duration::ZERO
     }
 
-    /// Whether anybody's processor time is limited: only then it is measured.
+    /// Returns whether any request quota is set. CPU time is measured only then.
     fn wants_cpu_time(&self) -> bool {
         false
     }

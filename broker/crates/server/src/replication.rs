@@ -1,26 +1,26 @@
-//! The partitions of this broker: who leads them, what was appended, who waits for more.
+//! Partition replication: the local replicas, their leadership and ISR, and the requests that wait on them.
 //!
-//! | module | is |
+//! | module | contents |
 //! |---|---|
-//! | [`partition`] | one replica: its log, its leadership, its waiters |
-//! | [`replica_manager`] | all replicas of this broker, kept by the metadata's deltas |
-//! | [`leader`], [`follower`] | what each side of replication decides, without I/O |
-//! | [`isr_reason`] | why the ISR is to change, in words |
-//! | `changes` | says why a leader or an ISR has changed |
-//! | [`isr_changes`] | asks the controller for another ISR |
+//! | [`partition`] | one replica: its log, leadership and delayed requests |
+//! | [`replica_manager`] | all replicas of this broker, updated from metadata deltas |
+//! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
+//! | [`isr_reason`] | the reasons for ISR changes, for the log |
+//! | `changes` | logs leader and ISR changes with their causes |
+//! | [`isr_changes`] | sends ISR changes to the controller |
 //! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
-//! | [`fetcher`] | fetches from the leaders of other partitions |
-//! | [`handover`] | gives away what this broker leads, before it stops |
-//! | [`deletion`] | a DeleteRecords that waits until followers have deleted too |
-//! | [`directory_assignments`] | tells the controller where each replica lies |
+//! | [`fetcher`] | the replica fetchers |
+//! | [`handover`] | moves leadership to other replicas during controlled shutdown |
+//! | [`deletion`] | a DeleteRecords that waits for the followers |
+//! | [`directory_assignments`] | reports each replica's log directory to the controller |
 //! | [`throttle`] | replication quotas |
-//! | [`waiters`] | fetches that wait for data |
+//! | [`waiters`] | delayed fetches |
 //! | [`produce_wait`] | a produce that waits until its records are committed |
 //! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
 //! | [`coordinator_log`] | the partitions of an internal topic, for its coordinator |
 //!
-//! With one replica the high watermark is the log's end, except that it stops at the first `acks=all`
-//! batch that is not synced yet.
+//! With a single replica, the high watermark is the log end offset, except that it stops at the first `acks=all` batch
+//! that has not been fsynced.
 
 mod changes;
 pub mod coordinator_log;

@@ -1,4 +1,4 @@
-//! What a handler's answer becomes on the wire.
+//! Encodes the result of a handler as a response frame.
 
 use std::io;
 use std::time::Duration;
@@ -16,25 +16,25 @@ use protocol_codec::wire::{DecodeError, EncodeError};
 use protocol_codec::wire::{Encoded, Writer};
 use storage::FileRegion;
 
-/// Room for an answer of ordinary size.
+/// The initial buffer capacity, which fits a typical response.
 const RESPONSE_BYTES: usize = 256;
 
-/// What leaves for one request.
+/// The data that is sent for one request.
 #[derive(Debug)]
 pub enum Reply {
     Response(Response),
-    /// A Produce with acks=0 has no answer.
+    /// A Produce with acks=0 has no response.
     Nothing,
 }
 
-/// How a request ended: what leaves, and for how long its client is to be silent then.
+/// A completed request: its reply, and how long to throttle the connection afterwards.
 #[derive(Debug)]
 pub struct Answered {
     pub reply: Reply,
     pub throttle: Duration,
     /// The request's part of the processing budget, if it was charged.
     pub charge: Option<Charge>,
-    /// The response goes to another node, so it is sent even if no budget has room for it.
+    /// The response goes to another node, so it is sent even if all budgets are exhausted.
     pub is_for_node: bool,
 }
 
@@ -44,21 +44,20 @@ impl From<Reply> for Answered {
     }
 }
 
-/// One encoded answer, with regions of files between its bytes.
+/// An encoded response, with file regions spliced between its bytes.
 #[derive(Debug, Default)]
 pub struct Response {
     encoded: Encoded,
-    /// The regions of each slot that the encoded bytes name.
+    /// The file regions for each slot in the encoded bytes.
     regions: Vec<Vec<FileRegion>>,
 }
 
-/// What handlers may return: a response, or something that holds one and more.
+/// A handler's return value: a response, or a wrapper that adds information to one.
 pub trait Answer {
-    /// Where the answer says for how long its client is throttled. A handler that knows of a reason has
-    /// said it there.
+    /// Returns the response's throttle time field, if it has one. The handler may already have set it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
-    /// Whether the client waits for it.
+    /// Returns whether the client expects a response.
     fn is_told(&self) -> bool {
         true
     }
@@ -68,19 +67,23 @@ pub trait Answer {
         0
     }
 
-    /// Whether it is for another broker, which is never throttled.
+    /// Returns whether the response goes to another broker, which is never throttled.
     fn is_for_broker(&self) -> bool {
         false
     }
 
+    /// Encodes the response.
+    ///
+    /// # Errors
+    /// Encoding failed, or the connection must be closed.
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault>;
 }
 
-/// An answer of an API by which brokers ask each other.
+/// A response of an inter-broker API.
 #[derive(Debug)]
 pub struct ToBroker<R> {
     pub response: R,
-    /// Whether who asked may do what brokers do. Otherwise he waits as all do.
+    /// Whether the sender has broker permissions. Otherwise it is throttled like any client.
     pub is_allowed: bool,
 }
 
@@ -131,7 +134,10 @@ impl<R: messages::Response> Answer for R {
 }
 
 impl Response {
-    /// Encodes a response; `regions` holds what its `Elsewhere` slots stand for.
+    /// Encodes a response. `regions` holds the data for its `Elsewhere` slots.
+    ///
+    /// # Errors
+    /// [`Fault::Encode`] if the response is too large or invalid for the version.
     pub fn encode(
         context: &RequestContext,
         response: &impl Message,
@@ -140,7 +146,10 @@ impl Response {
         Self::encode_as(context, context.api_version, response, regions)
     }
 
-    /// As [`Response::encode`], in another version than that of the request.
+    /// Like [`Response::encode`], but in a version other than the request's.
+    ///
+    /// # Errors
+    /// [`Fault::Encode`] if the response is too large or invalid for the version.
     pub fn encode_as(
         context: &RequestContext,
         version: i16,
@@ -159,7 +168,7 @@ impl Response {
         Ok(Self { encoded: writer.finish(), regions })
     }
 
-    /// A frame that holds nothing but these bytes.
+    /// Returns a frame that contains only these bytes, without a response header.
     pub fn bare(bytes: &[u8]) -> Self {
         let mut buf = BytesMut::with_capacity(4 + bytes.len());
         buf.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
@@ -167,22 +176,25 @@ impl Response {
         Self { encoded: Encoded { buf, splices: Vec::new() }, regions: Vec::new() }
     }
 
-    /// The bytes of the whole frame.
+    /// Returns the size of the whole frame in bytes.
     pub fn len(&self) -> usize {
         self.encoded.len()
     }
 
+    /// Returns whether the frame has no bytes.
     pub fn is_empty(&self) -> bool {
         self.encoded.is_empty()
     }
 
-    /// The bytes that are in memory.
+    /// Returns the number of bytes held in memory, without the file regions.
     pub fn memory_bytes(&self) -> usize {
         self.encoded.buf.len()
     }
 
-    /// Puts the frame where it leaves from. After an error the connection must end: a part of the
-    /// frame is there.
+    /// Appends the frame to the connection's output.
+    ///
+    /// # Errors
+    /// A file region is unusable. The connection must then be closed, because part of the frame has been queued.
     pub fn write_to(self, output: &mut Output) -> io::Result<()> {
         let Self { encoded: Encoded { mut buf, splices }, regions } = self;
         let mut written = 0;
@@ -205,7 +217,7 @@ impl Response {
     }
 }
 
-/// Why a request ends its connection.
+/// The reason that a request closes its connection.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     #[error("malformed request: {0}")]
@@ -228,12 +240,12 @@ pub enum Fault {
          time or increase queued.max.request.bytes"
     )]
     Overloaded { api: ApiKey },
-    /// A Produce with acks=0 failed: closing the connection is all that can be said.
+    /// A Produce with acks=0 failed. Closing the connection is the only way to signal that.
     #[error("a Produce request with acks=0 failed")]
     NothingToSay,
     #[error(transparent)]
     Unexpected(#[from] Unexpected),
-    /// The client has not authenticated. What he is told leaves first.
+    /// The client failed to authenticate or is being redirected. The response, if any, is sent before closing.
     #[error("the client was rejected")]
     Refused(Option<Response>),
 }

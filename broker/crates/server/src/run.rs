@@ -1,13 +1,12 @@
-//! One node from start to stop.
+//! The lifecycle of a node, from startup to shutdown.
 //!
-//! Start: directories are locked and formatted, sockets bound, logs recovered; then the controller
-//! starts and its first delta makes the partitions; the broker registers, which raises the leader epochs
-//! if the last stop was unclean, and is unfenced; only then clients are served. Until it has registered
-//! they are refused.
+//! Startup locks and formats the directories, binds the sockets and recovers the logs. The controller then starts, and
+//! its first delta creates the partitions. The broker registers, which bumps the leader epochs after an unclean
+//! shutdown, and serves clients once it is unfenced. Connections are rejected until it has registered.
 //!
-//! Stop: other brokers take over what this one leads, if there are any, and it redirects its clients to
-//! them; no more connections and requests; what is under way finishes; the controller stops, then the logs
-//! are closed and marked clean. A node that still waits for its cluster stops in the same way.
+//! Shutdown moves leadership to other brokers, if any, and redirects clients to them. It then stops accepting
+//! connections and requests, finishes those in flight, stops the controller, and closes the logs and marks them clean.
+//! A node that is still waiting for its cluster shuts down in the same way.
 
 mod disk_monitor;
 mod follow;
@@ -38,10 +37,10 @@ pub use startup::StartError;
 /// provides it.
 pub type HttpServer = fn(Arc<Broker>) -> BoxFuture<Result<Vec<String>, StartError>>;
 
-/// Runs one node until it is told to stop.
+/// Runs a node until it receives a shutdown signal.
 ///
 /// # Errors
-/// Why it could not start, or why it could not go on: one sentence for the user.
+/// The node failed to start or hit a fatal error. The message is one sentence for the operator.
 pub fn run(
     config: BrokerConfig,
     log_levels: LogLevels,
@@ -57,7 +56,7 @@ pub fn run(
         let mut node = tokio::select! {
             biased;
             begun = startup::start(config, log_levels, guards, http) => begun?,
-            // It still looks for its cluster or recovers its logs, which the next start does anew.
+            // The node is still finding its cluster or recovering its logs, which the next startup repeats.
             () = signals.stop() => return Ok(()),
         };
         let ended = tokio::select! {

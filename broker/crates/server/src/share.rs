@@ -1,16 +1,16 @@
-//! Share groups (KIP-932): queues over topics. Members of a group get single records, say what became of each, and
-//! what one has not done another gets.
+//! Share groups (KIP-932): queue semantics on topics. Members acquire and acknowledge individual records, and
+//! unprocessed records are redelivered.
 //!
-//! - [`partition`]: a partition as one group uses it, pure: all that is decided about records
-//! - [`leader`]: the same at the partition's leader, with its log and those who wait; [`leaders`]: all of them
+//! - [`partition`]: the pure delivery state machine of one share partition
+//! - [`leader`]: a share partition at its leader, with the log and waiting fetches; [`leaders`]: all of them
 //! - [`leader_memory`]: the limit on the share partitions that clients can load
-//! - [`dead_letters`]: what becomes of records that a group has given up; [`lost`]: how many these are
-//! - [`session`]: who fetches what; the requests are in `handlers/share_fetch.rs` and `share_acknowledge.rs`
-//! - [`coordinator`]: where groups are, kept in `__share_group_state`; [`persister`]: the way there
+//! - [`dead_letters`]: DLQ writes for archived records; [`archive_metrics`]: their metrics
+//! - [`session`]: share sessions, used by `handlers/share_fetch.rs` and `share_acknowledge.rs`
+//! - [`coordinator`]: stores the state in `__share_group_state`; [`persister`]: its client
 //! - [`deletion`]: deletes a group's state for a topic
-//! - [`runs`], [`state`], [`key`]: what all of them speak of; [`ends`]: where partitions end
+//! - [`offset_ranges`], [`state`], [`key`]: shared types; [`end_offsets`]: high watermarks for lag
 //!
-//! Who is a member, and of which partitions, is the group coordinator's: [`crate::group`].
+//! The group coordinator manages membership and assignment; see [`crate::group`].
 
 pub mod compaction;
 pub mod context;

@@ -1,11 +1,11 @@
-//! What clients say of themselves (KIP-714): an operator subscribes to metrics of some clients
-//! (`kafka-client-metrics.sh`), they push them, and `/metrics` shows them beside the broker's own.
+//! Client telemetry (KIP-714). An operator subscribes to client metrics with `kafka-client-metrics.sh`, the clients
+//! push them, and `/metrics` exports them next to the broker's own.
 //!
-//! - [`subscription`]: which metrics a client is asked for, out of the cluster's configs
-//! - [`instances`]: the clients that were heard of, and the last that each has pushed
-//! - [`otlp`]: OpenTelemetry's messages, as far as they are shown
+//! - [`subscription`]: the metrics that a client must push, from the cluster's configs
+//! - [`instances`]: the known clients and their latest metrics
+//! - [`otlp`]: the decoder for the supported OpenTelemetry messages
 //!
-//! Invariant: what is kept is bounded, whoever pushes, and goes when its client is not heard of any more.
+//! Invariant: the stored state is bounded regardless of what clients push, and expires when a client becomes inactive.
 
 pub mod instances;
 pub mod otlp;
@@ -26,17 +26,18 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use self::instances::Instances;
 use self::subscription::Subscription;
 
-/// How much larger than the limit of a message its contents may be: metrics repeat their names.
+/// The decompressed size may exceed the message size limit by this factor, because metric names repeat.
 const UNPACKED_FACTOR: usize = 8;
 
-/// Of the names that a client gives itself: they stand beside each of its numbers, and may have 32,767 bytes.
+/// The length limit for client-supplied names. They can be 32,767 bytes long and are repeated as labels on every
+/// sample.
 const NAME_CHARS_MAX: usize = 256;
 
-/// Who pushes.
+/// The identity of a client that pushes metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     pub principal: Principal,
-    /// Chosen by the first broker that was asked; the client keeps it.
+    /// Assigned by the first broker that the client contacts, and kept by the client.
     pub instance_id: Uuid,
     pub id: StrBytes,
     pub software_name: StrBytes,
@@ -46,10 +47,11 @@ pub struct Client {
 }
 
 impl Client {
+    /// Creates the identity of the client that sent a request.
     pub fn new(instance_id: Uuid, context: &RequestContext) -> Self {
         let (software_name, software_version) =
             context.connection.client_software().cloned().unwrap_or_default();
-        // Copies: the id is a slice of the request's frame.
+        // Copy the names, because the client id is a slice of the request buffer.
         let name =
             |said: &str| StrBytes::from(said.chars().take(NAME_CHARS_MAX).collect::<String>());
         let (software_name, software_version) = (name(&software_name), name(&software_version));
@@ -60,22 +62,22 @@ impl Client {
         Self { principal, instance_id, id, software_name, software_version, address, port }
     }
 
-    /// About what it takes to say whose a number is, in bytes.
+    /// Returns the approximate size in bytes of the labels that identify this client on one sample.
     fn size(&self) -> usize {
         300 + self.id.len() + self.software_name.len()
     }
 }
 
-/// The clients that push here.
+/// The telemetry state of all clients that push to this broker.
 #[derive(Debug, Default)]
 pub struct Telemetry(Mutex<Instances>);
 
 impl Telemetry {
-    /// Notes that a client has been told its subscription.
+    /// Records that a client has received its subscription.
     ///
     /// # Errors
-    /// `THROTTLING_QUOTA_EXCEEDED`: it was told the same less than an interval ago.
-    /// `INVALID_REQUEST` if the instance ID belongs to another principal.
+    /// `THROTTLING_QUOTA_EXCEEDED` if it received the same one less than an interval ago. `INVALID_REQUEST` if the
+    /// instance ID belongs to another principal.
     pub fn subscribe(
         &self,
         client: &Client,
@@ -85,11 +87,11 @@ impl Telemetry {
         self.0.lock().subscribe(client, subscription, now_ms)
     }
 
-    /// Takes a client's metrics in the place of the last ones.
+    /// Replaces a client's metrics with the pushed ones.
     ///
     /// # Errors
-    /// As Kafka's: see [`Instances::admit`]; `TELEMETRY_TOO_LARGE`, `UNSUPPORTED_COMPRESSION_TYPE`;
-    /// `INVALID_RECORD` for what is not OpenTelemetry's.
+    /// As in Kafka: the errors of [`Instances::admit`], `TELEMETRY_TOO_LARGE`, `UNSUPPORTED_COMPRESSION_TYPE`, or
+    /// `INVALID_RECORD` if the payload is not OTLP.
     pub fn push(
         &self,
         client: &Client,
@@ -105,7 +107,7 @@ impl Telemetry {
         if request.metrics.len() > bytes_max {
             return Err(ErrorCode::TelemetryTooLarge);
         }
-        // Nobody has asked for what comes without a subscription.
+        // Metrics without a subscription are dropped.
         if request.metrics.is_empty() || subscription.metrics.is_empty() {
             return Ok(());
         }
@@ -119,7 +121,7 @@ impl Telemetry {
         Ok(())
     }
 
-    /// What `/metrics` shows of the clients.
+    /// Writes the clients' metrics for `/metrics`.
     pub fn collect(&self, now_ms: i64, out: &mut Exposition) {
         self.0.lock().collect(now_ms, out);
     }

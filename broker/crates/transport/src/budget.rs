@@ -1,14 +1,13 @@
-//! The memory that requests may take together.
+//! The memory budget for requests.
 //!
-//! The budget is a quarter of the machine's memory or of the container's limit (or
-//! `queued.max.request.bytes`). Half of it is for the buffers that small requests come in, so that
-//! large ones never keep them out; the other half is for large frames, as their bytes come. A
-//! connection that finds no room does not read its socket until some is given back, so that TCP slows
-//! the clients down and nothing is refused. A large frame may go beyond the room, so that
-//! frames that have come in part do not wait for each other for ever.
+//! The budget is `queued.max.request.bytes`, or a quarter of the memory of the machine or container. Half of it is for
+//! the buffers of small requests, so that large ones cannot starve them. The other half, the *capacity*, is reserved
+//! for large frames as their bytes arrive. A connection that gets no memory stops reading, so TCP applies backpressure
+//! and no request is rejected. A large frame may overcommit the capacity, so that partially received frames cannot
+//! deadlock.
 //!
-//! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`], which limits
-//! one principal to three quarters of the room and to one of the two frames that may exceed it.
+//! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`],
+//! which limits one principal to three quarters of the capacity and to one of the two frames that may exceed it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,18 +17,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::per_principal::PerPrincipal;
 
-/// The unit of account of large frames.
+/// The bytes per semaphore permit.
 pub(super) const UNIT_BYTES: usize = 1024;
 
-/// The least budget: below it a node could not take requests of ordinary size.
+/// The minimum budget, below which a node could not accept ordinary requests.
 const BUDGET_BYTES_MIN: u64 = 16 << 20;
 
-/// A large frame is given this part of what is free above half of the room before its bytes have come:
-/// nearly all frames get a whole buffer at once then, and however many only announce their bytes,
-/// room is left.
+/// A large frame can reserve this fraction of the free capacity above one half before its bytes arrive. Most frames
+/// then get their whole buffer at once, but frames that only announce a size cannot exhaust the capacity.
 const FREE_ROOM_DIVISOR: usize = 64;
 
-/// The number of frames, from different principals, that may exceed the room at the same time.
+/// The number of frames, from different principals, that may exceed the capacity at the same time.
 const FRAMES_BEYOND_ROOM: usize = 2;
 
 /// Memory for requests, shared by all connections.
@@ -39,11 +37,11 @@ pub struct MemoryBudget {
     buffers_max: usize,
     room: Arc<Semaphore>,
     room_units: u32,
-    /// One permit for each frame that may exceed the room.
+    /// One permit for each frame that may exceed the capacity.
     beyond: Arc<Semaphore>,
-    /// How many connections wait for any of it.
+    /// The number of connections that are waiting for memory.
     waiting: Arc<AtomicUsize>,
-    /// The part of the room that this handle may use.
+    /// The part of the capacity that this handle may use.
     share: Arc<Share>,
     shares: Arc<PerPrincipal<Share>>,
 }
@@ -63,20 +61,21 @@ impl Share {
     }
 }
 
-/// One who waits for memory, counted while it does.
+/// Counts a waiter until it is dropped.
 pub(super) struct Waiting<'a>(&'a AtomicUsize);
 
-/// Room for a large frame or a part of it; given back on drop.
+/// Memory reserved for all or part of a large frame. It is released on drop.
 #[derive(Debug)]
 pub struct Reservation {
     _permits: [OwnedSemaphorePermit; 2],
     /// Keeps the share in use, so that a principal does not get a new one by reconnecting.
     _share: Arc<Share>,
-    /// The frame needs no more, whatever its size.
+    /// Whether the frame may exceed the capacity, and so needs no further reservations.
     pub is_beyond: bool,
 }
 
 impl MemoryBudget {
+    /// Creates a budget of `bytes`, but at least 16 MiB.
     pub fn new(bytes: u64) -> Self {
         let half = bytes.max(BUDGET_BYTES_MIN) / 2;
         let units = (half / UNIT_BYTES as u64).min(u64::from(u32::MAX >> 3));
@@ -101,34 +100,34 @@ impl MemoryBudget {
         Self { share, ..self.clone() }
     }
 
-    /// A quarter of what this process may use.
+    /// Creates a budget of a quarter of this process's memory limit.
     pub fn of_machine() -> Self {
         Self::new(memory_limit() / 4)
     }
 
-    /// What is in use, in bytes.
+    /// Returns the bytes in use.
     pub fn used_bytes(&self) -> usize {
         let buffers = self.buffers_max - self.buffers.available_permits();
         let units = self.room_units as usize - self.room.available_permits();
         buffers * SMALL_BUFFER_BYTES + units * UNIT_BYTES
     }
 
-    /// The room for what is large, in bytes.
+    /// Returns the total bytes available to large frames.
     pub fn room_bytes(&self) -> usize {
         self.room_units as usize * UNIT_BYTES
     }
 
-    /// Less than half of that room is free.
+    /// Returns whether less than half of the capacity is free.
     pub fn is_short_of_room(&self) -> bool {
         self.room.available_permits() < self.room_units as usize / 2
     }
 
-    /// Somebody waits for memory: who holds some and does not use it is in the way.
+    /// Returns whether any connection is waiting for memory.
     pub fn is_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// Waits for a buffer for small requests. It is given back on drop.
+    /// Waits for a permit for one small buffer. It is released on drop.
     pub async fn buffer(&self) -> OwnedSemaphorePermit {
         let _waiting = Waiting::new(&self.waiting);
         match self.buffers.clone().acquire_owned().await {
@@ -138,24 +137,25 @@ impl MemoryBudget {
         }
     }
 
-    /// As [`MemoryBudget::buffer`], if there is one now.
+    /// Like [`MemoryBudget::buffer`], but returns `None` instead of waiting.
     pub fn try_buffer(&self) -> Option<OwnedSemaphorePermit> {
         self.buffers.clone().try_acquire_owned().ok()
     }
 
-    /// Less than half of the buffers are free: who waits for its client should hold none.
+    /// Returns whether less than half of the small buffers are free, in which case idle connections should release
+    /// theirs.
     pub fn is_short_of_buffers(&self) -> bool {
         self.buffers.available_permits() < self.buffers_max / 2
     }
 
-    /// For how many bytes a frame gets room next: as many as have come, or more while much is free.
+    /// Returns how many bytes a frame should reserve next: as many as have arrived, or more if much capacity is free.
     pub fn next_part(&self, arrived: usize, missing: usize) -> usize {
         let free =
             (self.room.available_permits() * UNIT_BYTES).saturating_sub(self.room_bytes() / 2);
         missing.min(arrived.max(free / FREE_ROOM_DIVISOR))
     }
 
-    /// Waits for room, or until this frame is the one that may go beyond it.
+    /// Waits until `bytes` are available or this frame may overcommit.
     pub async fn reserve(&self, bytes: usize) -> Reservation {
         let _waiting = Waiting::new(&self.waiting);
         let room = acquire_both(&self.share.room, &self.room, units(bytes));
@@ -169,7 +169,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Room, if there is enough now.
+    /// Reserves `bytes` if they are available now.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
         let share = self.share.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
         let total = self.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
@@ -210,7 +210,7 @@ pub(super) fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// What this process may use: the smaller of the machine's memory and its cgroup's limit.
+/// Returns the smaller of the machine's memory and the cgroup limit, in bytes.
 pub fn memory_limit() -> u64 {
     let machine = read_machine_memory().unwrap_or(1 << 30);
     let cgroup = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
@@ -226,14 +226,14 @@ fn read_machine_memory() -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// A connection's own buffer, which holds several small requests.
+/// The size of a connection's read buffer, which holds several small requests.
 pub const SMALL_BUFFER_BYTES: usize = 128 << 10;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Whether this is ready at once.
+    /// Returns whether `future` completes on its first poll.
     async fn is_ready<T>(future: impl Future<Output = T>) -> bool {
         tokio::select! {
             biased;

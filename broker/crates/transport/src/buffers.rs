@@ -1,8 +1,7 @@
-//! Buffers that are used again.
+//! A pool of request buffers.
 //!
-//! The first touch of fresh memory costs 1.4 us for 4 KiB on a virtual machine, more than all the
-//! rest of a small request, so the buffers that requests are read into go round. The pool keeps a
-//! bounded amount; what is beyond it is given back to the allocator.
+//! The first touch of fresh memory costs 1.4 us per 4 KiB on a virtual machine, more than the rest of a small request,
+//! so buffers are reused. The pool is bounded, and frees the excess.
 
 use std::sync::Arc;
 
@@ -12,19 +11,19 @@ use parking_lot::Mutex;
 use super::budget::Reservation;
 use crate::budget::SMALL_BUFFER_BYTES;
 
-/// Buffers of connections that are idle now.
+/// The maximum number of pooled small buffers.
 const SMALL_POOLED_MAX: usize = 32;
 
-/// The memory of all large buffers that wait for use.
+/// The maximum total size of pooled large buffers.
 const LARGE_POOLED_BYTES_MAX: usize = 16 << 20;
 
-/// Larger buffers are not kept.
+/// Buffers larger than this are not pooled.
 const LARGE_POOLED_EACH_MAX: usize = 8 << 20;
 
-/// The capacity of large buffers is a multiple of this, so that they fit more than one request.
+/// Large buffer capacities are rounded up to a multiple of this, so that they can be reused for other sizes.
 const LARGE_STEP_BYTES: usize = 128 << 10;
 
-/// Free buffers of all connections.
+/// The free buffers, shared by all connections.
 #[derive(Debug, Default)]
 pub struct BufferPool {
     small: Mutex<Vec<BytesMut>>,
@@ -37,25 +36,24 @@ struct LargePool {
     bytes: usize,
 }
 
-/// A buffer for one large frame, with its part of the memory budget. It becomes [`Bytes`]; when
-/// the last slice of them is dropped, the buffer returns to the pool and the budget gets its
-/// part back.
+/// A buffer for one large frame, with its budget reservations. After [`FrameBuffer::freeze`], dropping the last slice
+/// of the [`Bytes`] returns the buffer to the pool and releases the reservations.
 #[derive(Debug)]
 pub struct FrameBuffer {
     pub bytes: BytesMut,
     pool: Arc<BufferPool>,
-    /// One for each part that it was given room for.
+    /// One reservation for each part of the frame.
     pub reservations: Vec<Reservation>,
 }
 
 impl BufferPool {
-    /// An empty buffer of [`SMALL_BUFFER_BYTES`].
+    /// Returns an empty buffer of [`SMALL_BUFFER_BYTES`].
     pub fn take_small(&self) -> BytesMut {
         let pooled = self.small.lock().pop();
         pooled.unwrap_or_else(|| BytesMut::with_capacity(SMALL_BUFFER_BYTES))
     }
 
-    /// Takes a small buffer back, unless slices of it are still in use or there are enough.
+    /// Returns a small buffer to the pool, unless slices of it are still in use or the pool is full.
     pub fn give_small(&self, mut buffer: BytesMut) {
         buffer.clear();
         if !buffer.try_reclaim(SMALL_BUFFER_BYTES) {
@@ -67,7 +65,7 @@ impl BufferPool {
         }
     }
 
-    /// A buffer with room for `len` bytes.
+    /// Returns a buffer with a capacity of at least `len` bytes.
     pub fn take_large(self: &Arc<Self>, len: usize) -> FrameBuffer {
         let bytes = self.large.lock().take(len);
         let bytes = bytes
@@ -93,7 +91,7 @@ impl LargePool {
         if capacity > LARGE_POOLED_EACH_MAX {
             return;
         }
-        // The oldest go first, so that sizes that are not asked for any more do not stay.
+        // Evict the oldest first, so that sizes that are no longer used leave the pool.
         while self.bytes + capacity > LARGE_POOLED_BYTES_MAX && !self.free.is_empty() {
             self.bytes -= self.free.remove(0).capacity();
         }
@@ -103,7 +101,7 @@ impl LargePool {
 }
 
 impl FrameBuffer {
-    /// The bytes that were read, to be sliced and shared.
+    /// Converts the buffer into shareable bytes.
     pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }

@@ -1,28 +1,28 @@
-//! Other protocols on a Kafka port, recognised by their first four bytes.
+//! Detects other protocols on a Kafka port from the first four bytes.
 //!
-//! Read as a length, the first bytes of a TLS client or a browser give an absurd frame size. Kafka
-//! answers with "Invalid receive (size = 369295616 ...)", which few users can read.
+//! Read as a length, the first bytes from a TLS client or a browser give a huge frame size. Kafka reports this as
+//! "Invalid receive (size = 369295616 ...)", which few users understand.
 
-/// A protocol that is not Kafka's.
+/// A protocol that the listener does not expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Foreign {
     /// A TLS ClientHello: record type 22, version 3.x.
     Tls,
-    /// The beginning of an HTTP request.
+    /// An HTTP request.
     Http,
     /// A load balancer's PROXY header, version 1 or 2.
     Proxy,
-    /// Kafka's own protocol where TLS was to come first.
+    /// The Kafka protocol without TLS, on a TLS listener.
     Plaintext,
-    /// None of these, where TLS was to come first.
+    /// Anything else that is not TLS, on a TLS listener.
     Unknown,
 }
 
-/// What HTTP clients are told.
+/// The response to an HTTP request on a Kafka port.
 pub const HTTP_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
 Content-Length: 49\r\nConnection: close\r\n\r\nThis port speaks the Kafka protocol, not HTTP/1.\n";
 
-/// Judges the first four bytes of a connection.
+/// Detects another protocol from the first four bytes that a client sends.
 pub fn recognise(first: [u8; 4]) -> Option<Foreign> {
     match &first {
         [0x16, 0x03, 0..=4, _] => Some(Foreign::Tls),
@@ -34,22 +34,22 @@ pub fn recognise(first: [u8; 4]) -> Option<Foreign> {
     }
 }
 
-/// The same of an answer: what a server speaks that a client has taken for a broker.
+/// Returns the name of the protocol if the first four bytes from a server show that it is not a Kafka broker.
 pub fn server(first: [u8; 4]) -> Option<&'static str> {
     match &first {
         b"HTTP" => Some("HTTP"),
         b"SSH-" => Some("SSH"),
-        // An alert: it has understood nothing.
+        // A TLS alert in response to a plaintext request.
         [0x15, 0x03, 0..=4, _] => Some("TLS"),
         _ => None,
     }
 }
 
-/// Judges the first bytes, one or more, of a connection that is to begin with TLS.
+/// Detects another protocol from the first bytes (at least one) on a TLS listener.
 pub fn instead_of_tls(first: &[u8]) -> Option<Foreign> {
     match first {
         [0x16, ..] => None,
-        // The length of a request: no client begins with one of 16 MiB.
+        // A request length. No client's first request is 16 MiB or larger.
         [0, ..] => Some(Foreign::Plaintext),
         _ => Some(
             first.first_chunk().and_then(|first| recognise(*first)).unwrap_or(Foreign::Unknown),
@@ -58,7 +58,7 @@ pub fn instead_of_tls(first: &[u8]) -> Option<Foreign> {
 }
 
 impl Foreign {
-    /// What to tell the operator.
+    /// Describes the problem and its fix for the operator.
     pub fn advice(self) -> &'static str {
         match self {
             Foreign::Tls => {

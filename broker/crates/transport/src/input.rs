@@ -1,8 +1,7 @@
-//! Frames in: what a connection has received and not yet handed on.
+//! Reads request frames from a connection.
 //!
-//! Small frames are parsed out of one buffer that holds several of them; they leave as slices of
-//! it. A larger frame gets a buffer of its own, which grows as its bytes arrive: an announced length
-//! alone costs next to nothing. An idle connection holds no buffer.
+//! Small frames are sliced out of one shared buffer. A larger frame gets its own buffer, which grows as bytes arrive,
+//! so announcing a large size costs almost nothing. An idle connection holds no buffer.
 
 use std::io;
 use std::sync::Arc;
@@ -15,13 +14,13 @@ use super::budget::SMALL_BUFFER_BYTES;
 use super::budget::{MemoryBudget, Reservation};
 use super::buffers::{BufferPool, FrameBuffer};
 
-/// The length in front of every frame.
+/// The size of the length prefix of a frame.
 const LENGTH_BYTES: usize = 4;
 
-/// Frames up to this size, length included, are read into the connection's own buffer.
+/// Frames up to this size, including the prefix, are read into the shared buffer.
 const SMALL_FRAME_BYTES_MAX: usize = 80 << 10;
 
-/// Why what a client sends is no sequence of frames.
+/// An invalid frame length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("Invalid receive (size = {0})")]
@@ -42,25 +41,25 @@ pub struct Input {
     large: Option<LargeFrame>,
 }
 
-/// What of the memory budget the small frames hold.
+/// The part of the memory budget that the small buffer holds.
 #[derive(Debug)]
 enum Held {
     Buffer {
         _permit: OwnedSemaphorePermit,
     },
-    /// Room for the bytes that have arrived, and no more.
+    /// A reservation for exactly the buffered bytes.
     Bytes {
         _room: Reservation,
     },
-    /// The connection waits for room for a large frame, or takes its memory from elsewhere now.
+    /// The connection is waiting for memory for a large frame, or has switched to another budget.
     Nothing,
 }
 
-/// What must be had before more can be read.
+/// The memory that must be acquired before reading can continue.
 #[derive(Clone, Copy, Debug)]
 enum Missing {
     Buffer,
-    /// For so many bytes of a large frame.
+    /// This many bytes for a large frame.
     Room(usize),
 }
 
@@ -68,32 +67,35 @@ enum Missing {
 struct LargeFrame {
     buffer: FrameBuffer,
     len: usize,
-    /// How much of it there is room for.
+    /// The number of bytes reserved so far.
     room: usize,
 }
 
 impl Input {
+    /// Creates an input that takes memory from `budget` and rejects frames above `frame_bytes_max`.
     pub fn new(pool: Arc<BufferPool>, budget: MemoryBudget, frame_bytes_max: usize) -> Self {
         Self { pool, budget, frame_bytes_max, small: None, large: None }
     }
 
-    /// From now on frames may be so large, and take their memory from there. A large one that has begun
-    /// keeps what it has.
+    /// Switches to another budget and frame size limit. A partial large frame keeps its reservations.
     pub fn set_limits(&mut self, budget: MemoryBudget, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
         self.budget = budget;
         if let Some((_, held)) = &mut self.small {
-            // The next read asks for it anew; who is never idle would keep it for ever.
+            // Release the old permit now, or a busy connection would keep it forever. The next read acquires a new one.
             *held = Held::Nothing;
         }
     }
 
-    /// Somebody waits for memory of the kind that this connection holds.
+    /// Returns whether any connection is waiting for memory from this connection's budget.
     pub fn is_memory_wanted(&self) -> bool {
         self.budget.is_wanted()
     }
 
-    /// The next frame, if it has arrived whole, without its length.
+    /// Returns the next frame without its length prefix, if it is complete.
+    ///
+    /// # Errors
+    /// The frame length is negative or too large.
     pub fn arrived(&self) -> Result<Option<&[u8]>, FrameError> {
         if let Some(large) = &self.large {
             return Ok((large.buffer.bytes.len() == large.len).then_some(&large.buffer.bytes));
@@ -103,7 +105,10 @@ impl Input {
         Ok(small.get(LENGTH_BYTES..LENGTH_BYTES + len))
     }
 
-    /// Takes the next frame that has arrived whole, without its length.
+    /// Removes and returns the next frame without its length prefix, if it is complete.
+    ///
+    /// # Errors
+    /// The frame length is negative or too large.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(len) = self.arrived()?.map(<[u8]>::len) else { return Ok(None) };
         if let Some(large) = self.large.take() {
@@ -114,28 +119,31 @@ impl Input {
         Ok(Some(frame.slice(LENGTH_BYTES..)))
     }
 
-    /// True when there is a frame or the beginning of one.
+    /// Returns whether a partial or complete frame is buffered.
     pub fn is_within_frame(&self) -> bool {
         self.large.is_some() || self.small.as_ref().is_some_and(|(small, _)| !small.is_empty())
     }
 
-    /// How much of a large frame has come and holds room that others may wait for.
+    /// Returns the bytes received so far of the current large frame.
     pub fn large_frame_bytes(&self) -> Option<usize> {
         self.large.as_ref().map(|large| large.buffer.bytes.len())
     }
 
-    /// True when reading on takes room for a large frame.
+    /// Returns whether the next read needs memory for a large frame.
     pub fn needs_room(&self) -> bool {
         matches!(self.missing(), Ok(Some(Missing::Room(_))))
     }
 
-    /// The first four bytes that wait to be parsed.
+    /// Returns the first four unparsed bytes.
     pub fn first_bytes(&self) -> Option<[u8; LENGTH_BYTES]> {
         let (small, _) = self.small.as_ref()?;
         small.first_chunk().copied()
     }
 
-    /// Makes room for what comes, waiting for the memory budget.
+    /// Acquires the memory for the next read, waiting for the budget if necessary.
+    ///
+    /// # Errors
+    /// The frame length is negative or too large.
     pub async fn prepare(&mut self) -> Result<(), FrameError> {
         while let Some(missing) = self.missing()? {
             match missing {
@@ -144,7 +152,7 @@ impl Input {
                     self.hold_buffer(permit);
                 }
                 Missing::Room(bytes) => {
-                    // Who waits for room is not in the way of small requests.
+                    // Release the buffer permit, so that this wait does not block small requests.
                     if let Some((_, held)) = &mut self.small {
                         *held = Held::Nothing;
                     }
@@ -157,7 +165,10 @@ impl Input {
         Ok(())
     }
 
-    /// As [`Input::prepare`], without waiting. False: the budget is used up.
+    /// Like [`Input::prepare`], but returns `false` instead of waiting.
+    ///
+    /// # Errors
+    /// The frame length is negative or too large.
     pub fn try_prepare(&mut self) -> Result<bool, FrameError> {
         while let Some(missing) = self.missing()? {
             match missing {
@@ -187,7 +198,7 @@ impl Input {
             && len + LENGTH_BYTES > SMALL_FRAME_BYTES_MAX
             && small.len() >= SMALL_FRAME_BYTES_MAX
         {
-            // What has arrived moves there, and as much again has room.
+            // Reserve space for the bytes received so far, and as many again.
             return Ok(Some(Missing::Room(self.budget.next_part(2 * small.len(), len))));
         }
         Ok((!matches!(held, Held::Buffer { .. })).then_some(Missing::Buffer))
@@ -201,7 +212,7 @@ impl Input {
         }
     }
 
-    /// Gives the large frame that arrives room for `bytes` more.
+    /// Grows the buffer of the current large frame by `bytes`, or creates it.
     fn grow(&mut self, bytes: usize, reservation: Reservation) {
         let is_beyond = reservation.is_beyond;
         if let Some(LargeFrame { buffer, len, room }) = &mut self.large {
@@ -215,7 +226,7 @@ impl Input {
         let room = if is_beyond { len } else { bytes };
         let mut buffer = self.pool.take_large(room);
         buffer.reservations.push(reservation);
-        // What lies behind the frame stays.
+        // Bytes after this frame stay in the small buffer.
         small.advance(LENGTH_BYTES);
         let beginning = small.split_to(small.len().min(len));
         buffer.bytes.extend_from_slice(&beginning);
@@ -235,8 +246,10 @@ impl Input {
         }
     }
 
-    /// Waits for what the client sends, and reads up to the room that [`Input::prepare`] made. 0: it
-    /// closed its side.
+    /// Reads into the space that [`Input::prepare`] acquired. Returns 0 if the client has closed its side.
+    ///
+    /// # Errors
+    /// The read fails.
     pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         if let Some(LargeFrame { buffer, room, .. }) = &mut self.large {
             let missing = *room - buffer.bytes.len();
@@ -246,13 +259,13 @@ impl Input {
             // Nothing was prepared.
             return std::future::pending().await;
         };
-        // Never more than one large frame's beginning: the rest is read where it stays.
+        // Do not grow the small buffer. The rest of a large frame is read directly into its own buffer.
         let room = small.capacity() - small.len();
         stream.read_buf(&mut small.limit(room)).await
     }
 
-    /// Gives the buffer back before a wait for the client or for an answer. While buffers are short,
-    /// what is in it moves to memory of its size.
+    /// Releases an empty buffer before a wait. If buffers are scarce, remaining bytes move to an allocation of their
+    /// size.
     pub fn release(&mut self) {
         self.release_if_empty();
         let Some((small, held @ Held::Buffer { .. })) = &mut self.small else { return };
@@ -271,7 +284,7 @@ impl Input {
         }
     }
 
-    /// Forgets the frame that has begun: its end will not come.
+    /// Discards the buffered input, because the partial frame will never be completed.
     pub fn abandon(&mut self) {
         self.large = None;
         if let Some((small, _held)) = self.small.take() {
@@ -279,7 +292,7 @@ impl Input {
         }
     }
 
-    /// The length of the next frame, if its four bytes are there.
+    /// Returns the length of the next frame, if its prefix has arrived.
     fn announced(&self) -> Result<Option<usize>, FrameError> {
         let Some(first) = self.first_bytes() else { return Ok(None) };
         let size = i32::from_be_bytes(first);
@@ -291,8 +304,7 @@ impl Input {
     }
 }
 
-/// Gives `buffer` a capacity of `capacity` bytes from its first byte on. Where slices of it are
-/// still in use, what is left of it moves to another buffer.
+/// Ensures that `buffer` has `capacity` bytes. If slices of it are still in use, its contents move to another buffer.
 fn make_room(buffer: &mut BytesMut, capacity: usize, pool: &BufferPool) {
     if buffer.capacity() >= capacity || buffer.try_reclaim(capacity - buffer.len()) {
         return;
@@ -347,7 +359,7 @@ mod tests {
             client
         });
         let mut input = input(4 << 20);
-        // Some are kept, so that their buffers cannot be used again.
+        // Keep some frames, so that their buffers cannot be reused.
         let mut kept = Vec::new();
         for frame in &frames {
             let received = receive(&mut input, &mut server).await.unwrap();
@@ -383,13 +395,13 @@ mod tests {
             assert_eq!(receive(&mut input, &mut server).await.unwrap(), [9][..]);
             writer.await.unwrap();
         };
-        // Both want all there is at the same time, and each has a part of it.
+        // Both frames need the whole budget at the same time, and each holds a part of it.
         let both = async { tokio::join!(receive_one(), receive_one()) };
         tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
         assert_eq!(budget.used_bytes(), 0);
     }
 
-    /// What a connection holds after the client has sent `bytes` and nothing more.
+    /// Returns a connection whose client has sent only `bytes`.
     async fn begin(budget: &MemoryBudget, bytes: &[u8]) -> (TcpStream, Input) {
         let (mut client, mut server) = pair().await;
         client.write_all(bytes).await.unwrap();

@@ -1,9 +1,8 @@
-//! Frames out: answers that wait to be written, in memory and in files.
+//! The ordered queue of unsent response data, in memory and in files.
 //!
-//! What is in memory is collected and leaves with one vectored write; a large region of a file
-//! goes from the page cache to the socket by `sendfile`, a small one is read into the buffer that
-//! leaves anyway. Where the connection is encrypted, memory and files are read into full records instead.
-//! [`Output::try_write`] alone decides which. Order is kept.
+//! Data in memory is sent with one vectored write. A large file region is sent with `sendfile`, and a small one is
+//! copied into the write buffer. With TLS, everything is copied into full TLS records instead. [`Output::try_write`]
+//! selects the method.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -19,50 +18,49 @@ use super::processing::Charge;
 use super::tls::TlsStream;
 use crate::stream::Transport;
 
-/// Answers up to this size are copied together, so that many of them are one piece.
+/// Responses up to this size are coalesced into one buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
-/// Regions up to this size are read and copied: as fast as `sendfile`, and two system calls less.
+/// File regions up to this size are copied, which is as fast as `sendfile` and saves two system calls.
 const READ_REGION_BYTES_MAX: usize = 16 << 10;
 
-/// One `sendfile` call moves at most this much, so that one reader does not hold a worker.
+/// The limit per `sendfile` call, so that one reader cannot monopolize a worker thread.
 const SENDFILE_BYTES_MAX: usize = 512 << 10;
 
-/// So much is encrypted before others have their turn: it takes as long as a `sendfile` of that size.
+/// The bytes to encrypt before yielding. This takes about as long as the largest `sendfile` call.
 const ENCRYPTED_BYTES_MAX: usize = 128 << 10;
 
-/// Where there is no `sendfile`, regions are read in steps of this size.
+/// The read size for files that do not support `sendfile`.
 const READ_STEP_BYTES: usize = 128 << 10;
 
-/// Pieces of one vectored write.
+/// The maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
 
-/// When this much was read and not yet all written, small regions stay in their files too: one
-/// answer may have thousands of them, and a slow reader would keep them all in memory.
+/// The limit for copied but unsent region bytes. Beyond it, small regions stay in their files too, because one response
+/// can have thousands of them and a slow reader would keep them all in memory.
 const READ_BYTES_MAX: usize = 256 << 10;
 
-/// So much of what waits is not charged to the memory budget: ordinary answers get through however
-/// many large ones of others wait to be read.
+/// This many unsent bytes are not charged to the budget, so that ordinary responses are sent even if it is exhausted.
 const UNCHARGED_BYTES_MAX: usize = 64 << 10;
 
-/// The collected tail starts with room for this much.
+/// The initial capacity of the coalescing buffer.
 const TAIL_BYTES: usize = 4 << 10;
 
-/// What waits to be written to one connection.
+/// The unsent data of one connection.
 #[derive(Debug, Default)]
 pub struct Output {
     pieces: VecDeque<Piece>,
     tail: BytesMut,
     bytes: usize,
-    /// Bytes that are encrypted and wait in the transport.
+    /// Encrypted bytes that are buffered in the transport.
     encrypted: usize,
-    /// Bytes of regions that were read since the last time that nothing waited.
+    /// The region bytes copied since the queue was last empty.
     read_bytes: usize,
-    /// Bytes of answers that the memory budget does not know of yet.
+    /// Response bytes that are not charged to the budget yet.
     uncharged: usize,
-    /// The memory budget's part of what waits.
+    /// The budget reservations for the unsent data.
     reservations: Vec<Reservation>,
-    /// An answer waits that the memory budget had no room for.
+    /// Whether an unsent response did not fit into the budget.
     is_overdrawn: bool,
     /// The parts of the processing budget that are held for responses that did not fit into the memory budget.
     charges: Vec<Charge>,
@@ -92,18 +90,18 @@ impl Piece {
 }
 
 impl Output {
+    /// Returns whether everything has been written.
     pub fn is_empty(&self) -> bool {
         self.bytes() == 0
     }
 
-    /// How many bytes wait, those in files included.
+    /// Returns the number of unsent bytes, including those in files.
     pub fn bytes(&self) -> usize {
         self.bytes + self.encrypted
     }
 
-    /// Charges an answer in memory to the budget, until all that waits is written. False: too little
-    /// is left of it, and earlier answers wait to be read. A client that has read everything gets its
-    /// next answer whatever others leave unread.
+    /// Charges a response to the budget until all output is written. Returns `false` if the budget is exhausted and
+    /// earlier responses are unsent. A client that has read everything always gets its next response.
     pub fn charge(&mut self, bytes: usize, budget: &MemoryBudget) -> bool {
         self.uncharged += bytes;
         if self.uncharged <= UNCHARGED_BYTES_MAX {
@@ -126,12 +124,12 @@ impl Output {
         self.charges.push(charge);
     }
 
-    /// Whether what waits takes a part of the memory budget, or more than there was.
+    /// Returns whether the unsent data holds or exceeds a part of the memory budget.
     pub fn holds_memory(&self) -> bool {
         self.is_overdrawn || !self.reservations.is_empty()
     }
 
-    /// Adds bytes that are in memory.
+    /// Appends bytes from memory.
     pub fn push(&mut self, bytes: Bytes) {
         self.bytes += bytes.len();
         if bytes.len() <= COPIED_BYTES_MAX {
@@ -145,7 +143,10 @@ impl Output {
         }
     }
 
-    /// Adds a region of a file. An error leaves an answer cut short: the connection must end.
+    /// Appends a file region.
+    ///
+    /// # Errors
+    /// The read fails. The response is then incomplete, so the connection must be closed.
     pub fn push_region(&mut self, region: FileRegion) -> io::Result<()> {
         if region.len == 0 {
             return Ok(());
@@ -169,7 +170,10 @@ impl Output {
         }
     }
 
-    /// Writes as much as the socket takes, or until others should have their turn.
+    /// Writes until the queue is empty, the socket is full, or the task should yield.
+    ///
+    /// # Errors
+    /// A socket write or a file read fails.
     pub fn try_write(&mut self, transport: &mut Transport) -> io::Result<Written> {
         self.close_tail();
         match transport {
@@ -178,7 +182,10 @@ impl Output {
         }
     }
 
-    /// Writes everything, however long the peer takes to read it.
+    /// Writes everything, without a timeout.
+    ///
+    /// # Errors
+    /// A socket write or a file read fails.
     pub async fn write_all(&mut self, transport: &mut Transport) -> io::Result<()> {
         loop {
             match self.try_write(transport)? {
@@ -208,7 +215,7 @@ impl Output {
         }
     }
 
-    /// Moves what comes next into a buffer, as much as it holds.
+    /// Moves as many of the next bytes as fit into `buffer`.
     fn fill(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while let (Some(piece), free @ [_, ..]) = (self.pieces.front(), &mut buffer[filled..]) {
@@ -298,7 +305,7 @@ impl Output {
         }
     }
 
-    /// Once all is written, the pieces are gone and the tail's memory can be used again.
+    /// Reclaims or shrinks the buffers after everything has been written.
     fn release_idle_memory(&mut self) {
         if !self.tail.try_reclaim(TAIL_BYTES) || self.tail.capacity() > 4 * TAIL_BYTES {
             self.tail = BytesMut::new();
@@ -308,7 +315,7 @@ impl Output {
         }
     }
 
-    /// Gives all memory back: the connection has become idle.
+    /// Frees all memory of an idle connection.
     pub fn release(&mut self) {
         if self.is_empty() {
             *self = Self::default();
@@ -316,13 +323,13 @@ impl Output {
     }
 }
 
-/// How far [`Output::try_write`] came.
+/// The result of [`Output::try_write`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
     All,
-    /// The socket takes no more now.
+    /// The socket's send buffer is full.
     Full,
-    /// Much was written: other connections come first.
+    /// The task has written enough for now and should yield.
     TakeTurns,
 }
 
@@ -339,7 +346,7 @@ fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
         sent.map_err(io::Error::from)
     })?;
     if sent == 0 {
-        // The file is shorter than its index says: the rest of the answer cannot be made.
+        // The file is shorter than its index indicates, so the response cannot be completed.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(sent)

@@ -1,26 +1,25 @@
-//! How fast a request has to come once it has begun: it holds memory meanwhile.
+//! The minimum rate at which a partial request must arrive, because it holds memory.
 //!
-//! A frame is measured against one that comes at a low, steady rate. It may fall behind that by half a
-//! minute while there is memory for all, and only by a moment while others wait for some. Who
-//! keeps up with that rate is never behind, however long the frame takes.
+//! A frame may lag behind a low, steady rate by 30 s, or by only 2 s while other connections wait for memory. A frame
+//! that keeps up with that rate never times out.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The rate that a frame is measured against.
+/// The minimum rate.
 const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
 
-/// How far a frame may fall behind.
+/// The maximum lag of a frame.
 const BEHIND_MAX: Duration = Duration::from_secs(30);
 
-/// How far a frame may fall behind while others wait for memory: TCP gets over three losses of the same packet in this time.
+/// The maximum lag while others wait for memory. It allows TCP to recover from three losses of the same packet.
 const BEHIND_MAX_IN_THE_WAY: Duration = Duration::from_secs(2);
 
-/// How often a frame that is so far behind is judged: others may come to wait at any time.
+/// How often a lagging frame is rechecked, because memory can become contended at any time.
 const JUDGED_EVERY: Duration = Duration::from_secs(1);
 
-/// Why a frame that has begun loses its memory, and its client the connection.
+/// The reason why a partial request closes its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Late {
     #[error("a partial request was not completed in time")]
@@ -31,24 +30,27 @@ pub enum Late {
     InTheWay,
 }
 
-/// Until when a frame is on time of which `bytes` have come `now`, and which was on time until
-/// `before`. It is given its time once, however many pieces it comes in.
+/// Advances `before`, the time up to which a frame was on schedule, after `bytes` more have arrived. The result does
+/// not depend on how the bytes are split.
 pub fn on_time_until(before: Instant, bytes: usize, now: Instant) -> Instant {
     now.min(before + time_for(bytes))
 }
 
-/// How long a frame of which `arrived` bytes have come may wait for memory for the rest: others wait
-/// for what it holds. The less of it has come, the sooner it has to go.
+/// Returns how long a frame with `arrived` bytes may wait for more memory while it holds some. Frames with fewer bytes
+/// time out first.
 pub fn patience(arrived: usize) -> Duration {
     BEHIND_MAX + time_for(arrived)
 }
 
-/// When a frame that was on time until then is to be judged first.
+/// Returns the time of the first check of a frame that is on schedule until `on_time`.
 pub fn first_judged_at(on_time: Instant) -> Instant {
     on_time + BEHIND_MAX_IN_THE_WAY
 }
 
-/// Whether a frame that is `behind` may keep its memory, and when that is to be asked again.
+/// Checks the lag of a frame and returns the time until the next check.
+///
+/// # Errors
+/// The lag exceeds the limit.
 pub fn judge(behind: Duration, is_memory_wanted: bool) -> Result<Duration, Late> {
     if behind >= BEHIND_MAX {
         return Err(Late::Overdue);
@@ -67,7 +69,7 @@ fn time_for(bytes: usize) -> Duration {
 mod tests {
     use super::*;
 
-    /// What becomes of a frame of which `bytes` come after every `pause`.
+    /// Simulates a frame that receives `bytes` after every `interval`.
     fn send(bytes: usize, pause: Duration, is_memory_wanted: bool) -> Option<Late> {
         let mut now = Instant::now();
         let mut on_time = now;

@@ -6,7 +6,8 @@
 //!
 //! Requests wait here instead of failing, which is why this module uses semaphores and not `FairShare`. Waiting cannot
 //! deadlock, because every request acquires its permits in the same order, requests between nodes acquire none, and a
-//! holder that waits for its client gives way when another request [needs the memory](ProcessingBudget::blocks_others).
+//! holder that waits for its client is evicted when another request [needs the
+//! memory](ProcessingBudget::blocks_others).
 
 use std::pin::pin;
 use std::sync::Arc;

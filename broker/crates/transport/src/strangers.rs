@@ -1,17 +1,16 @@
-//! What somebody may cost who has not said who he is: small frames, and little time to wait for him.
+//! The time limit for a new connection to authenticate.
 //!
-//! The time runs only while his bytes are awaited. Where it ran while he waits for this node, a crowd that comes back
-//! after a failure would never get in: each would be cut off before its turn, and come again.
+//! The clock runs only while the node waits for the client. If it also ran while the client waits for the node, clients
+//! in a reconnect storm would time out before they are served, and retry forever.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-/// How long a client may be waited for until he has authenticated, all waits together, from the first byte of a TLS
-/// handshake on.
+/// The total time that the node waits for a client until it is authenticated, including the TLS handshake.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The time that is left to a client.
+/// The time that a client has left to authenticate.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     left: Duration,
@@ -25,17 +24,17 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// It is the client's turn from now on.
+    /// Starts the clock, because the node now waits for the client.
     pub fn begin(&mut self, now: Instant) {
         self.waits_since = Some(now);
     }
 
-    /// When he has had his time, if it is his turn.
+    /// Returns the deadline, or `None` while the clock is paused.
     pub fn ends_at(&self) -> Option<Instant> {
         self.waits_since.map(|since| since + self.left)
     }
 
-    /// Waits for what the client is to do. `None`: he has had his time.
+    /// Runs the clock while waiting for the client. Returns `None` if the time runs out.
     pub async fn wait_for<T>(&mut self, deed: impl Future<Output = T>) -> Option<T> {
         self.begin(Instant::now());
         let done = timeout(self.left, deed).await;
@@ -43,7 +42,7 @@ impl Patience {
         done.ok()
     }
 
-    /// He has sent something, or it is no longer his turn.
+    /// Stops the clock and deducts the elapsed time.
     pub fn pause(&mut self, now: Instant) {
         if let Some(since) = self.waits_since.take() {
             self.left = self.left.saturating_sub(now.saturating_duration_since(since));

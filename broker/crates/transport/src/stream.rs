@@ -1,5 +1,4 @@
-//! The socket of a connection, plain or encrypted. What comes is read the same way from both; how answers
-//! leave is decided in [`super::output`], and nowhere else.
+//! A plaintext or TLS socket. Reading is the same for both. [`super::output`] implements writing.
 
 use std::io;
 use std::pin::Pin;
@@ -10,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::tls::TlsStream;
 
-/// One connection's way to its peer.
+/// The socket of one connection.
 #[derive(Debug)]
 pub enum Transport {
     Plain(TcpStream),
@@ -18,6 +17,7 @@ pub enum Transport {
 }
 
 impl Transport {
+    /// Returns the underlying socket.
     pub fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
@@ -25,22 +25,32 @@ impl Transport {
         }
     }
 
-    /// Whether there may be something to read, also what was decrypted earlier and had no room.
+    /// Polls for readability, including plaintext that is already buffered.
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.holds_input() { Poll::Ready(Ok(())) } else { self.socket().poll_read_ready(cx) }
     }
 
-    /// Waits until there may be something to read.
+    /// Waits until a read may make progress.
+    ///
+    /// # Errors
+    /// The socket fails.
     pub async fn readable(&self) -> io::Result<()> {
         if self.holds_input() { Ok(()) } else { self.socket().readable().await }
     }
 
-    /// Waits until the peer has closed the connection, also while what it sent before is not read.
+    /// Waits until the peer closes the connection, even if there is unread data.
+    ///
+    /// # Errors
+    /// The socket fails.
     pub async fn closed(&self) -> io::Result<()> {
-        // Urgent data, which this asks for besides, is nothing that a client of ours sends.
+        // This interest also matches TCP urgent data, which Kafka clients never send.
         self.socket().ready(Interest::PRIORITY).await.map(drop)
     }
 
+    /// Waits until the socket is writable.
+    ///
+    /// # Errors
+    /// The socket fails.
     pub async fn writable(&self) -> io::Result<()> {
         self.socket().writable().await
     }
@@ -49,7 +59,7 @@ impl Transport {
         matches!(self, Self::Tls(tls) if tls.holds_input())
     }
 
-    /// Says that nothing more comes, where the protocol has a word for it.
+    /// Sends `close_notify` if the connection uses TLS.
     pub fn say_goodbye(&mut self) {
         if let Self::Tls(tls) = self {
             tls.say_goodbye();

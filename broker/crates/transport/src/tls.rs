@@ -1,8 +1,7 @@
-//! A socket that speaks TLS: records in, records out.
+//! A TLS stream on top of the unbuffered API of rustls.
 //!
-//! Encrypted bytes pass through buffers that belong to the thread, so a connection keeps memory only for what
-//! it cannot do anything with yet: a record of which a part has come, and what the socket did not take. An
-//! idle one keeps none.
+//! Encryption and decryption use thread-local buffers. A connection holds memory only for partial records and for bytes
+//! that the socket has not accepted, so an idle connection holds none.
 
 pub mod handshake;
 mod session;
@@ -21,14 +20,14 @@ use tokio::net::TcpStream;
 
 use self::session::{Did, Opened, Outgoing, Session};
 
-/// The plain bytes of four records: what is encrypted before the socket is asked to take it.
+/// The plaintext that is encrypted per socket write: four full records.
 const PLAIN_BYTES: usize = 64 << 10;
 
-/// What [`PLAIN_BYTES`] become (RFC 8446, 5.2: 256 bytes more a record at most), behind messages of the
-/// protocol.
+/// The buffer size for [`PLAIN_BYTES`] after encryption (up to 256 more bytes per record, RFC 8446, section 5.2), plus
+/// protocol messages.
 const WIRE_BYTES: usize = PLAIN_BYTES + (8 << 10);
 
-/// The longest record (RFC 5246, 6.2.3, which allows more than its successor).
+/// The maximum record size (RFC 5246, section 6.2.3, which allows more than TLS 1.3).
 const RECORD_BYTES_MAX: usize = (16 << 10) + 2048 + 5;
 
 thread_local! {
@@ -38,23 +37,23 @@ thread_local! {
     });
 }
 
-/// What no connection keeps while it waits.
+/// Thread-local buffers, which are never held across an await.
 struct Scratch {
     plain: Vec<u8>,
     wire: Vec<u8>,
 }
 
-/// One encrypted connection.
+/// One TLS connection.
 pub struct TlsStream {
     socket: TcpStream,
     session: Session,
-    /// What has come and is not decrypted.
+    /// Received bytes that are not decrypted yet.
     received: BytesMut,
-    /// Whether that may hold whole records: their reader had no room.
+    /// Whether `received` may contain complete records, left over because the reader's buffer was full.
     has_records: bool,
-    /// What is decrypted and had no room.
+    /// Plaintext that did not fit into the reader's buffer.
     opened: BytesMut,
-    /// What is encrypted and the socket has not taken.
+    /// Ciphertext that the socket has not accepted yet.
     sealed: BytesMut,
     peer_has_ended: bool,
 }
@@ -78,20 +77,22 @@ impl TlsStream {
         }
     }
 
+    /// Returns the underlying socket.
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
 
-    /// Whether there is something to read that the socket does not know of.
+    /// Returns whether a read can make progress without the socket becoming readable.
     pub fn holds_input(&self) -> bool {
         self.has_records || self.peer_has_ended || !self.opened.is_empty()
     }
 
-    /// Encrypted bytes that wait for the socket.
+    /// Returns the number of encrypted bytes that are not written yet.
     pub fn waiting_bytes(&self) -> usize {
         self.sealed.len()
     }
 
+    /// Reads decrypted bytes into `into`, like `AsyncRead::poll_read`.
     pub fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -106,7 +107,7 @@ impl TlsStream {
         SCRATCH.with_borrow_mut(|scratch| self.poll_records(cx, into, &mut scratch.wire))
     }
 
-    /// Reads until something is decrypted.
+    /// Reads from the socket until some plaintext is available.
     fn poll_records(
         &mut self,
         cx: &mut Context<'_>,
@@ -119,7 +120,7 @@ impl TlsStream {
             let mut end = held;
             if !self.has_records {
                 let (_, free) = wire.split_at_mut(held);
-                // No more than will have room once it is decrypted, but for one record.
+                // Read at most one record more than fits after decryption.
                 let len = free.len().min(into.remaining() + RECORD_BYTES_MAX);
                 let mut more = ReadBuf::new(&mut free[..len]);
                 ready!(Pin::new(&mut self.socket).poll_read(cx, &mut more))?;
@@ -134,8 +135,8 @@ impl TlsStream {
         Poll::Ready(Ok(()))
     }
 
-    /// Decrypts records as long as they have room, and does what the session wants done. Keeps the rest of
-    /// `wire`, in memory of its size, also after an error: the session refers to it.
+    /// Decrypts records while they fit, and handles protocol messages. The rest of `wire` is kept even after an error,
+    /// because the session refers to it.
     fn open(&mut self, wire: &mut [u8], into: &mut ReadBuf<'_>) -> io::Result<()> {
         let (used, opened) = self.open_records(wire, into);
         let rest = wire.get(used..).unwrap_or_default();
@@ -143,7 +144,7 @@ impl TlsStream {
         opened
     }
 
-    /// Returns how much of `wire` is done with.
+    /// Returns the number of bytes consumed from `wire`.
     fn open_records(&mut self, wire: &mut [u8], into: &mut ReadBuf<'_>) -> (usize, io::Result<()>) {
         let mut used = 0;
         self.has_records = false;
@@ -169,8 +170,11 @@ impl TlsStream {
         }
     }
 
-    /// Encrypts what `fill` puts into a buffer and says the length of, and gives it to the socket. Returns
-    /// that length. To be called once nothing waits any more, see [`TlsStream::flush`].
+    /// Encrypts and writes the bytes that `fill` puts into a buffer, and returns their length. Call it only after
+    /// [`TlsStream::flush`] has returned `true`.
+    ///
+    /// # Errors
+    /// `fill`, the encryption or the write fails.
     pub fn send(&mut self, fill: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<usize> {
         SCRATCH.with_borrow_mut(|Scratch { plain, wire }| {
             let len = fill(plain)?;
@@ -197,7 +201,7 @@ impl TlsStream {
         }
     }
 
-    /// Gives encrypted bytes to the socket, and keeps what it does not take.
+    /// Writes encrypted bytes to the socket and buffers the rest.
     fn write(&mut self, wire: &[u8]) -> io::Result<()> {
         let mut taken = 0;
         while self.sealed.is_empty() && taken < wire.len() {
@@ -213,7 +217,10 @@ impl TlsStream {
         Ok(())
     }
 
-    /// Writes what waits. False: the socket does not take all of it now.
+    /// Writes the buffered ciphertext. Returns `false` if the socket is full.
+    ///
+    /// # Errors
+    /// The write fails.
     pub fn flush(&mut self) -> io::Result<bool> {
         while !self.sealed.is_empty() {
             match self.socket.try_write(&self.sealed) {
@@ -230,8 +237,7 @@ impl TlsStream {
         Ok(true)
     }
 
-    /// Tells the peer that nothing more comes, or what was wrong with what it sent, as far as the socket
-    /// takes it now.
+    /// Sends `close_notify` or a pending fatal alert, without waiting for the socket.
     pub fn say_goodbye(&mut self) {
         let said =
             SCRATCH.with_borrow_mut(|scratch| self.seal(Outgoing::Goodbye, &mut scratch.wire));

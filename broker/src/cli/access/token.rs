@@ -1,5 +1,5 @@
-//! Tokens of an identity provider, by which a client gets in with OAUTHBEARER: where they come from, and new ones before
-//! they expire. The keys are those of Java's clients, the older ones in `sasl.jaas.config` among them.
+//! Fetches and refreshes OAUTHBEARER tokens for the CLI. It reads the Java client's configs, including the legacy
+//! options in `sasl.jaas.config`.
 
 use std::io::Read as _;
 use std::path::PathBuf;
@@ -17,29 +17,29 @@ use serde::Deserialize;
 use crate::cli::output::complain;
 use crate::cli::zone::now_ms;
 
-/// A provider that needs longer does not answer.
+/// The timeout for a request to the identity provider.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// No token is nearly so long.
+/// The size limit for a token response, far above any real token.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// Part of a token's life after which there has to be a new one: connections log in again a little later.
+/// The fraction of a token's lifetime after which it is refreshed. Connections reauthenticate slightly later.
 const RENEWED_AFTER: f64 = 0.7;
 
-/// Between two attempts to get one, and at least between two tokens.
+/// The retry backoff, and the minimum interval between refreshes.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
-/// Where tokens come from.
+/// Fetches OAuth tokens.
 #[derive(Debug)]
 pub(super) struct Tokens {
     source: Source,
-    /// What the provider does not say and brokers want to know, as RFC 7628 has it behind a token.
+    /// The SASL extensions, encoded to follow the token (RFC 7628).
     extensions: String,
 }
 
 #[derive(Debug)]
 enum Source {
-    /// A file, in which somebody puts new ones.
+    /// A file that another process keeps up to date.
     File(PathBuf),
     Provider(Provider),
 }
@@ -52,7 +52,7 @@ struct Provider {
     scope: Option<String>,
 }
 
-/// What a provider answers.
+/// The token endpoint's response.
 #[derive(Deserialize)]
 struct Answer {
     access_token: String,
@@ -60,16 +60,16 @@ struct Answer {
     expires_in: Option<u64>,
 }
 
-/// A login that is good for a while.
+/// SASL credentials with a limited lifetime.
 #[derive(Debug)]
 pub(super) struct Token {
     pub(super) identity: SaslIdentity,
-    /// None: nobody says for how long.
+    /// `None` if the lifetime is unknown.
     pub(super) lives: Option<Duration>,
 }
 
 impl Tokens {
-    /// As the properties of a client say it.
+    /// Builds a retriever from client properties.
     pub(super) fn of<'a>(
         value: impl Fn(&str) -> Option<&'a str>,
         jaas: &LoginModules,
@@ -104,7 +104,7 @@ impl Tokens {
         Ok(Self { source: Source::Provider(provider), extensions })
     }
 
-    /// Gets one. Blocks.
+    /// Fetches a token. This call blocks.
     pub(super) fn fetch(&self) -> Result<Token, String> {
         let (token, expires_in) = match &self.source {
             Source::File(path) => {
@@ -127,7 +127,7 @@ impl Tokens {
         Ok(Token { identity, lives })
     }
 
-    /// Has a new one there in time, as long as somebody logs in with it.
+    /// Starts a thread that refreshes the token before it expires, until `login` is dropped.
     pub(super) fn keep_fresh(
         self: Arc<Self>,
         lives: Duration,
@@ -137,7 +137,7 @@ impl Tokens {
         let renew = move || {
             let mut pause = lives.mul_f64(RENEWED_AFTER);
             loop {
-                // Commands that look again and again make a client each time: its thread ends soon after it.
+                // Polling commands create a client each time, so this thread must exit soon after its client.
                 let mut left = pause.max(PAUSE_MIN);
                 while !left.is_zero() && login.strong_count() > 0 {
                     let nap = left.min(PAUSE_MIN);
@@ -181,7 +181,7 @@ impl Provider {
     }
 }
 
-/// The client's secret stays out of logs.
+/// Omits the client secret.
 impl std::fmt::Debug for Provider {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("TokenEndpoint").field("url", &self.url).finish_non_exhaustive()

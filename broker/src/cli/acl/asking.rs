@@ -1,4 +1,4 @@
-//! Asks a broker for its ACLs, and for who needs none.
+//! Fetches a broker's ACLs and authorizer configs.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::cli::session::ReachArgs;
 
 const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
-/// Asks the first of the nodes that answers; says how Kafka's tools reach that one.
+/// Queries the first node that responds. Also returns the arguments with which Kafka's tools can reach that node.
 pub(super) async fn ask(reach: &ReachArgs, patience: Duration) -> Result<(Known, String), Failure> {
     let asked = reach.nodes().find().map_err(Failure::new)?;
     let cluster = reach.connect(&asked, patience).await?;
@@ -32,7 +32,7 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             return Ok(Known::NoAuthorizer);
         }
-        // To find out which ACL would allow it needs this one.
+        // Explaining this denial would itself require the missing permission.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Err(Failure::new(
                 "not authorized to list ACLs: you need an ACL with --operation Describe --cluster",
@@ -41,7 +41,7 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
         Err(error) => return Err(error.into()),
     };
     let settings = settings(cluster).await?;
-    // What is not set is not named; what is set may be hidden.
+    // An unset config is absent from the response. A set one may have a hidden value.
     let value = |key: &str| settings.get(key).map_or(Some(""), Option::as_deref);
     let is_true = |text: &str| java_text::trim(text).eq_ignore_ascii_case("true");
     Ok(Known::Acls {
@@ -51,8 +51,8 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
     })
 }
 
-/// What the broker says of its authorizer's settings; it answers only for itself, and does not say which
-/// one it is.
+/// Fetches the authorizer configs. A broker only describes itself and its ID is unknown here, so the request names all
+/// brokers.
 async fn settings(cluster: &Cluster) -> Result<HashMap<String, Option<String>>, ClusterError> {
     let resource = |id: i32| DescribeConfigsResource {
         resource_type: ConfigResourceType::Broker.code(),

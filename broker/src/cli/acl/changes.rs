@@ -15,29 +15,29 @@ use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
 
-/// What entries are about.
+/// The resources that ACLs apply to.
 #[derive(Debug, Args)]
 struct ResourceArgs {
-    /// This topic; '*' is all. May be repeated, as the others.
+    /// A topic, or '*' for all topics. May be repeated.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// This group of consumers.
+    /// A group. May be repeated.
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// This transactional producer.
+    /// A transactional ID. May be repeated.
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// The cluster itself.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
-    /// Names are beginnings of names: all that begin so are meant.
+    /// Treat resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ListArgs {
-    /// Only what is said of this user: alice, or a whole principal such as User:CN=alice. May be repeated.
+    /// Only list ACLs for this user, such as alice, or principal, such as User:CN=alice. May be repeated.
     #[arg(long, visible_alias = "principal", value_name = "USER")]
     user: Vec<String>,
     #[command(flatten)]
@@ -53,28 +53,28 @@ pub(in crate::cli) struct ListArgs {
 #[command(group = ArgGroup::new("resource").required(true).multiple(true)
     .args(["topic", "group", "transactional_id", "cluster"]))]
 pub(in crate::cli) struct AddArgs {
-    /// Who: alice, a whole principal such as User:CN=alice, or '*' for everybody. May be repeated.
+    /// The user, such as alice, a full principal, such as User:CN=alice, or '*' for all users. May be repeated.
     #[arg(long, visible_alias = "principal", value_name = "USER", required = true)]
     user: Vec<String>,
-    /// What he may do: Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, All ... May be
-    /// repeated.
+    /// The operation, such as Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs or All. May
+    /// be repeated.
     #[arg(long, conflicts_with_all = ["produce", "consume"])]
     operation: Vec<String>,
-    /// All that a producer needs of these topics and transactional ids.
+    /// Use the operations that a producer needs on the given topics and transactional IDs.
     #[arg(long)]
     produce: bool,
-    /// All that a consumer needs of these topics and groups.
+    /// Use the operations that a consumer needs on the given topics and groups.
     #[arg(long)]
     consume: bool,
     #[command(flatten)]
     resources: ResourceArgs,
-    /// Only from this address, or from this network such as 10.0.0.0/8. May be repeated.
+    /// Only apply to clients from this IP address or network, such as 10.0.0.0/8. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     host: Vec<String>,
-    /// Forbid it, whatever else allows it.
+    /// Deny the operations. A deny ACL takes precedence over any allow ACL.
     #[arg(long)]
     deny: bool,
-    /// Only show what would be added.
+    /// Show the ACLs without adding them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -87,18 +87,18 @@ pub(in crate::cli) struct AddArgs {
 #[command(group = ArgGroup::new("which").required(true).multiple(true)
     .args(["user", "topic", "group", "transactional_id", "cluster"]))]
 pub(in crate::cli) struct RemoveArgs {
-    /// What is said of this user. May be repeated.
+    /// Only remove ACLs for this user. May be repeated.
     #[arg(long, visible_alias = "principal", value_name = "USER")]
     user: Vec<String>,
-    /// Only what is said of this operation. May be repeated.
+    /// Only remove ACLs for this operation. May be repeated.
     #[arg(long)]
     operation: Vec<String>,
     #[command(flatten)]
     resources: ResourceArgs,
-    /// Only what counts from this address. May be repeated.
+    /// Only remove ACLs for this host. May be repeated.
     #[arg(long, value_name = "ADDRESS")]
     host: Vec<String>,
-    /// Only what forbids.
+    /// Only remove deny ACLs.
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
@@ -109,7 +109,7 @@ pub(in crate::cli) struct RemoveArgs {
     cluster: ClusterArgs,
 }
 
-/// A whole principal.
+/// Expands a user name to a full principal.
 fn principal(user: &str) -> String {
     Principal::parse_or_user(user).to_string()
 }
@@ -127,7 +127,7 @@ impl ResourceArgs {
     }
 }
 
-/// What these filters mean, of these principals if any are named.
+/// Returns the ACLs that match any filter, limited to `users` unless that is empty.
 async fn find(
     cluster: &Cluster,
     filters: &[AclBindingFilter],
@@ -147,7 +147,7 @@ fn shown(acls: &[AclBinding]) -> Vec<Acl> {
 }
 
 impl ListArgs {
-    /// Of a topic that is named, all that is said of it, by its name or more.
+    /// Lists every ACL that applies to the given resources, including prefixed and wildcard ones.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let filters = self.resources.resources(PatternType::Match).filters();
         let find = async |cluster| Ok(find(&cluster, &filters, &self.user).await?);

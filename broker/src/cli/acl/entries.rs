@@ -1,5 +1,4 @@
-//! Which access control entries are meant, by the options of `kafka-acls`; `barnabas acl` has the same under its own
-//! names.
+//! Converts `kafka-acls` options to ACL bindings and filters. `barnabas acl` maps its own options to these.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use controller::acl::{
     WILDCARD,
 };
 
-/// Resources.
+/// The resource options.
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct Resources {
     #[arg(long)]
@@ -28,7 +27,7 @@ pub(in crate::cli) struct Resources {
     pub(in crate::cli) delegation_token: Vec<String>,
     #[arg(long)]
     pub(in crate::cli) user_principal: Vec<String>,
-    /// How names are meant.
+    /// How resource names are matched.
     #[arg(long, value_enum, ignore_case = true, default_value_t = PatternType::Literal)]
     pub(in crate::cli) resource_pattern_type: PatternType,
 }
@@ -36,32 +35,32 @@ pub(in crate::cli) struct Resources {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum PatternType {
     Any = 1,
-    /// Every pattern that speaks of a name.
+    /// Every pattern that applies to the name.
     Match = 2,
     #[default]
     Literal = 3,
     Prefixed = 4,
 }
 
-/// Who may or may not do what to them.
+/// The principal, host and operation options.
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct Entries {
     #[arg(long, value_name = "User:NAME")]
     pub(in crate::cli) allow_principal: Vec<String>,
     #[arg(long, value_name = "User:NAME")]
     pub(in crate::cli) deny_principal: Vec<String>,
-    /// From where; from everywhere, if nothing is said.
+    /// The allowed host [default: all hosts].
     #[arg(long, value_name = "ADDRESS")]
     pub(in crate::cli) allow_host: Vec<String>,
     #[arg(long, value_name = "ADDRESS")]
     pub(in crate::cli) deny_host: Vec<String>,
-    /// Read, Write, Describe ...; all of them, if nothing is said.
+    /// The operation, such as Read, Write or Describe [default: All].
     #[arg(long, conflicts_with_all = ["producer", "consumer"])]
     pub(in crate::cli) operation: Vec<String>,
-    /// All that a producer needs of topics and transactional ids.
+    /// Use the operations that a producer needs on topics and transactional IDs.
     #[arg(long, requires = "topic")]
     pub(in crate::cli) producer: bool,
-    /// All that a consumer needs of topics and groups.
+    /// Use the operations that a consumer needs on topics and groups.
     #[arg(long, requires = "topic")]
     pub(in crate::cli) consumer: bool,
     #[arg(long, requires = "producer")]
@@ -71,14 +70,14 @@ pub(in crate::cli) struct Entries {
 /// A resource, by its type and name.
 type Resource = (i8, Arc<str>);
 
-/// Kafka's number for a word, however it is written: `DescribeConfigs`, `describe_configs`.
+/// Returns the index of a name in `words`, ignoring case and underscores. The index is Kafka's code.
 fn code(words: &[&str], text: &str) -> Option<i8> {
     let plain = |text: &str| text.replace('_', "").to_lowercase();
     let at = words.iter().position(|word| plain(word) == plain(text.trim()))?;
     i8::try_from(at).ok()
 }
 
-/// Kafka's number for an operation.
+/// Returns Kafka's code for an operation name.
 pub(in crate::cli) fn operation(name: &str) -> Result<i8, String> {
     code(OPERATIONS, name).ok_or_else(|| format!("unknown operation {name}"))
 }
@@ -100,7 +99,7 @@ impl Resources {
         all
     }
 
-    /// Filters for all that is said of these resources, or of any if none is named.
+    /// Returns a filter for each resource, or one that matches everything if no resource is given.
     pub(in crate::cli) fn filters(&self) -> Vec<AclBindingFilter> {
         let any = acls::any();
         let named = self.named().into_iter().map(|(resource_type, name)| AclBindingFilter {
@@ -115,10 +114,10 @@ impl Resources {
 }
 
 impl Entries {
-    /// The entries that are meant; none, if nobody is named.
+    /// Returns the ACL bindings that the options describe. The set is empty if no principal is given.
     ///
     /// # Errors
-    /// What is missing, or not understood.
+    /// No resource is given, or an operation is unknown.
     pub(in crate::cli) fn of(&self, resources: &Resources) -> Result<BTreeSet<AclBinding>, String> {
         let pattern_type = resources.resource_pattern_type as i8;
         let mut all = BTreeSet::new();
@@ -147,7 +146,7 @@ impl Entries {
         Ok(all)
     }
 
-    /// What is done to which resource.
+    /// Pairs each resource with its operations.
     fn operations(&self, resources: &Resources) -> Result<Vec<(Resource, i8)>, String> {
         let mut named = resources.named();
         if self.idempotent && !resources.cluster {
@@ -183,7 +182,7 @@ impl Entries {
     }
 }
 
-/// The resource as Kafka's tool writes it.
+/// Formats an ACL's resource pattern like `kafka-acls`.
 pub(in crate::cli) fn pattern(acl: &AclBinding) -> String {
     use controller::acl::{PATTERN_TYPES, word};
     format!(
@@ -194,7 +193,7 @@ pub(in crate::cli) fn pattern(acl: &AclBinding) -> String {
     )
 }
 
-/// The same of what is said about it.
+/// Formats an ACL's access control entry like `kafka-acls`.
 pub(in crate::cli) fn entry(acl: &AclBinding) -> String {
     use controller::acl::word;
     format!(

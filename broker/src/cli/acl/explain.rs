@@ -1,4 +1,4 @@
-//! Why somebody may or may not do something, in a few lines for an operator.
+//! Explains to an operator why an operation is allowed or denied.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -14,16 +14,16 @@ use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{ALLOW, AclBinding, LITERAL, PREFIXED, WILDCARD};
 use controller::image::security::AclsImage;
 
-/// Hints at entries that nearly allow it.
+/// The maximum number of near-miss ACLs to show.
 const HINTS_MAX: usize = 5;
 
-/// What a broker has said.
+/// The ACLs and authorizer configs that a broker reported.
 #[derive(Debug)]
 pub(super) enum Known {
     NoAuthorizer,
     Acls {
         acls: Vec<AclBinding>,
-        /// None, here and below: the broker does not tell.
+        /// This field and the next are `None` if the broker hides the config.
         super_users: Option<HashSet<Principal>>,
         everyone_if_no_acl_found: Option<bool>,
     },
@@ -38,7 +38,7 @@ pub(super) struct Question {
     pub(super) name: String,
 }
 
-/// Whether he may, and why. `broker` is what a command needs to ask the same one.
+/// Returns whether the operation is allowed, and an explanation. `broker` is the `-b` option for suggested commands.
 pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool, String) {
     let (acls, super_users, everyone) = match known {
         Known::NoAuthorizer => {
@@ -77,7 +77,7 @@ pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool
     let him = question.principal.to_string();
     let is_known = acls.iter().any(|acl| *acl.principal == *him);
     acls.iter()
-        // Who has ACLs is called as they say; others may be known by another name than thought.
+        // If the principal has no ACLs, its name may be misspelled, so consider other principals' ACLs too.
         .filter(|acl| !is_known || *acl.principal == *him)
         .filter_map(|acl| question.nearly(acl))
         .take(HINTS_MAX)
@@ -129,7 +129,7 @@ impl Question {
         Client { principal: &self.principal, address: self.address }
     }
 
-    /// Whether it is asked for what comes with the right to write any topic (KIP-679).
+    /// Returns whether this checks IdempotentWrite and the user may write to some topic, which implies it (KIP-679).
     fn is_of_writers(&self, exceptions: &Exceptions, index: &AclIndex) -> bool {
         let asked = (self.operation, self.kind);
         asked == (Operation::IdempotentWrite, ResourceType::Cluster)
@@ -142,7 +142,7 @@ impl Question {
             )
     }
 
-    /// The entry that would do.
+    /// Returns an ACL that would allow the operation.
     fn wanted(&self) -> AclBinding {
         AclBinding {
             resource_type: self.kind.code(),
@@ -161,7 +161,7 @@ impl Question {
         standard::judge(&Exceptions::default(), found).decision() == Decision::Allowed
     }
 
-    /// What one entry lacks, if that is one thing.
+    /// Returns a hint if changing one field of `acl` would allow the operation.
     fn nearly(&self, acl: &AclBinding) -> Option<String> {
         let wanted = self.wanted();
         let with = |change: &dyn Fn(&mut AclBinding)| {
@@ -177,7 +177,7 @@ impl Question {
         } else if with(&|acl| acl.operation = wanted.operation) {
             format!("allows {} only", operation_name(acl.operation))
         } else if acl.pattern_type == PREFIXED && with(&|acl| acl.pattern_type = LITERAL) {
-            // Only `*` speaks of more when it is literal.
+            // Only `*` matches more names as a literal than as a prefix.
             "matches names that start with an asterisk; omit --prefixed to match all names"
                 .to_owned()
         } else if acl.pattern_type == LITERAL && with(&|acl| acl.pattern_type = PREFIXED) {
@@ -188,7 +188,7 @@ impl Question {
         Some(format!("This ACL nearly allows it, but it {why}:\n  {}\n", arguments(acl)))
     }
 
-    /// Who may read a topic and no group at all cannot consume it as most do.
+    /// Returns a hint if the user may read the topic but no group, which most consumers also need.
     fn group_forgotten(&self, exceptions: &Exceptions, index: &AclIndex, broker: &str) -> String {
         let reads = (self.operation, self.kind) == (Operation::Read, ResourceType::Topic);
         let (read, group) = (Operation::Read, ResourceType::Group);
@@ -216,9 +216,9 @@ fn command(acl: &AclBinding, action: &str, broker: &str) -> String {
     format!("barnabas acl {action}{broker} {}", arguments(acl))
 }
 
-/// An entry as the arguments of `barnabas acl add` that make it.
+/// Formats an ACL as arguments for `barnabas acl add`.
 fn arguments(acl: &AclBinding) -> String {
-    // With a colon in it, the name alone would be read as a whole principal.
+    // A bare name that contains a colon would be parsed as a full principal.
     let name = acl.principal.strip_prefix("User:").filter(|name| !name.contains(':'));
     let name = name.unwrap_or(&acl.principal);
     let mut said = format!("--user {} --operation {}", quoted(name), operation_name(acl.operation));
@@ -252,7 +252,7 @@ fn option(kind: ResourceType) -> &'static str {
     }
 }
 
-/// As a shell takes it for one word.
+/// Quotes text as one shell word.
 fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:/=@,".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {

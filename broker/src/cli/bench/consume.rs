@@ -1,4 +1,4 @@
-//! `barnabas bench consume`.
+//! `barnabas bench consume`: measures consume throughput.
 
 use broker_client::cluster::Cluster;
 use broker_client::consumer::offsets::{Place, find};
@@ -21,10 +21,10 @@ const EXAMPLES: &str = "Examples:\n  barnabas bench consume letters\n      Read 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct ConsumeArgs {
-    /// How many records [default: all of a topic that is there, 500000 of one that is made].
+    /// Number of records [default: all of an existing topic, or 500000 for a temporary topic].
     #[arg(short = 'n', long, value_name = "N")]
     records: Option<u64>,
-    /// Bytes of each that is written for this.
+    /// Size in bytes of each record written to the temporary topic.
     #[arg(short, long, value_name = "BYTES", default_value_t = 1000, conflicts_with = "topic")]
     size: u32,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! What was measured, for people and programs.
+//! Benchmark results as a table or JSON.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cli::session::Shown;
 use crate::cli::table::{heading, table};
 
-/// What a run has come to. A megabyte is a million bytes, of keys and values alone.
+/// The results of one run. A megabyte is 10^6 bytes, counting only keys and values.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figures {
     records: u64,
@@ -16,7 +16,7 @@ pub(super) struct Figures {
     seconds: f64,
     records_per_second: f64,
     megabytes_per_second: f64,
-    /// None: it was not measured.
+    /// `None` if latency was not measured.
     latency_ms: Option<LatencyMs>,
 }
 
@@ -35,7 +35,7 @@ impl Figures {
         took: Duration,
         latencies: Option<&Latencies>,
     ) -> Self {
-        // Nothing takes no time at all, and nobody wants to read "inf".
+        // Avoid dividing by zero, which would print "inf".
         let seconds = took.as_secs_f64().max(1e-6);
         let latency_ms = latencies.and_then(|latencies| {
             let ms = |share| latencies.of_thousand(share).map(|took| took.as_secs_f64() * 1e3);

@@ -1,4 +1,4 @@
-//! `barnabas bench latency`: from who sends a record to who reads it.
+//! `barnabas bench latency`: measures end-to-end latency from producer to consumer.
 
 use broker_client::cluster::Cluster;
 use broker_client::consumer::offsets::{Place, find};
@@ -22,21 +22,21 @@ const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 re
      acks=all.\n  barnabas bench latency letters --acks 1 -o json\n      Use an existing topic. \
      The benchmark records remain in it.";
 
-/// Before the letters of a record stand the number of the run and its own.
+/// Each value starts with the run ID and the record's sequence number.
 const MARK_BYTES: u32 = 16;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct LatencyArgs {
-    /// How many records.
+    /// Number of records.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 2000,
         value_parser = clap::value_parser!(u32).range(1..))]
     records: u32,
-    /// Bytes of each.
+    /// Size of each record in bytes.
     #[arg(short, long, value_name = "BYTES", default_value_t = 100,
         value_parser = clap::value_parser!(u32).range(i64::from(MARK_BYTES)..))]
     size: u32,
-    /// How many a second.
+    /// Records per second.
     #[arg(long, value_name = "N", default_value_t = 500,
         value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
@@ -46,10 +46,10 @@ pub(in crate::cli) struct LatencyArgs {
     place: PlaceArgs,
 }
 
-/// One run, among the records of others.
+/// One benchmark run. Its ID distinguishes its records from others in the topic.
 struct Run {
     id: [u8; 8],
-    /// When each record was sent, by its number.
+    /// The send time of each record, by sequence number.
     sent: Mutex<Vec<Instant>>,
     latencies: Latencies,
 }
@@ -71,7 +71,7 @@ impl LatencyArgs {
         let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, Place::End)).collect();
         let ends = find(cluster, &topic, &ends, ISOLATION).await?;
         let sections = ends.iter().map(|(id, end)| (*id, Section { from: *end, until: None }));
-        // A connection is answered in order: behind a fetch that waits, the record that it waits for would wait too.
+        // Use separate connections. Responses are in order, so a waiting fetch would delay the produce it waits for.
         let reader = self.place.cluster.connect().await?;
         let consumer = Consumer::new(&reader, topic, sections, ISOLATION, patience);
         let run = Run {
@@ -143,7 +143,7 @@ impl LatencyArgs {
 }
 
 impl Run {
-    /// When this was sent, if it was sent by this run.
+    /// Returns the send time of a record, if it belongs to this run.
     fn sent(&self, value: &[u8]) -> Option<Instant> {
         let (number, _) = value.strip_prefix(&self.id)?.split_first_chunk()?;
         self.sent.lock().get(usize::try_from(u64::from_be_bytes(*number)).ok()?).copied()

@@ -1,7 +1,6 @@
-//! What the records hold: letters by chance, of which a compressor saves a quarter, and in one batch never the same ones
-//! twice.
+//! Generates record values: random characters that compress by about a quarter and never repeat within a batch.
 
-/// More than a batch.
+/// Larger than a batch.
 const BYTES_MIN: usize = 2 << 20;
 
 #[derive(Debug)]
@@ -15,7 +14,7 @@ impl Payload {
     pub(super) fn new(size: usize) -> Self {
         const SYMBOLS: &[u8; 64] =
             b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz+/";
-        // Marsaglia's xorshift: the same letters in each run.
+        // Marsaglia's xorshift with a fixed seed, so that runs are reproducible.
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let letter = || {
             state ^= state << 13;

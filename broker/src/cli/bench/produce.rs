@@ -1,4 +1,4 @@
-//! `barnabas bench produce`.
+//! `barnabas bench produce`: measures produce throughput and latency.
 
 use broker_client::cluster::Cluster;
 use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
@@ -21,13 +21,13 @@ const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct ProduceArgs {
-    /// How many records.
+    /// Number of records.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 500_000)]
     records: u64,
-    /// Bytes of each.
+    /// Size of each record in bytes.
     #[arg(short, long, value_name = "BYTES", default_value_t = 1000)]
     size: u32,
-    /// No more than so many a second.
+    /// Maximum records per second.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     #[command(flatten)]
@@ -49,7 +49,7 @@ impl ProduceArgs {
     }
 }
 
-/// What is written.
+/// The records to produce.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) records: u64,
@@ -65,7 +65,7 @@ impl Load {
         config: ProducerConfig,
     ) -> Result<Figures, Failure> {
         let mut producer = Producer::open(cluster, topic, config).await?;
-        // Who waits for nobody has nothing to measure.
+        // With acks=0 there is no acknowledgement to measure.
         let latencies = (config.acks != Acks::Nobody).then(|| producer.measure());
         let mut payload = Payload::new(self.size as usize);
         let mut pace = self.rate.map(Pace::new);
@@ -85,7 +85,7 @@ impl Load {
                 };
                 producer.send(&record).await?;
                 progress.add(1);
-                // Others have to get their turn, also where there is always room.
+                // Yield to other tasks even if `send` never has to wait.
                 consume_budget().await;
             }
             producer.finish().await?;

@@ -1,7 +1,7 @@
-//! Asks a cluster for what there is to see.
+//! Collects the state of a cluster for `barnabas cluster status`.
 //!
-//! Only the node that was named is asked, wherever that can be: what the others tell clients may be wrong, and this is
-//! how it is found out.
+//! Requests go to the bootstrap node where possible, so that the command works even if the advertised addresses are
+//! wrong.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -22,13 +22,13 @@ use crate::cli::failure::Failure;
 use crate::cli::session::ReachArgs;
 use crate::cli::zone::now_ms;
 
-/// For how long a broker is waited for that could say how much its replicas have.
+/// The timeout for fetching log end offsets from one broker.
 const LOG_ENDS_TIME: Duration = Duration::from_secs(1);
 
-/// Where the logs of partitions end on brokers.
+/// Log end offsets by broker and partition.
 type LogEnds = HashMap<(i32, TopicPartition), i64>;
 
-/// Asks the first of the nodes that can tell of the cluster: one that answers may have lost the others.
+/// Queries the first node that can describe the cluster. A node can respond but be cut off from the others.
 pub(in crate::cli) async fn ask(
     reach: &ReachArgs,
     patience: Duration,
@@ -53,7 +53,7 @@ async fn look(cluster: &Cluster) -> Result<ClusterView, ClusterError> {
     let said = cluster.ask(To::Any, &request).await?;
     check(said.error_code, said.error_message.as_deref())?;
     let mut partitions = partitions(cluster).await?;
-    // Last: who has lost the active controller cannot say that all is well.
+    // Query the quorum last, so that a node that has lost the active controller cannot report a healthy cluster.
     let quorum = quorum::read(cluster.ask(To::Any, &quorum::request()).await?)?;
     let ahead_ms = quorum.clock_ms.map(|clock_ms| clock_ms - now_ms());
     measure(cluster, &mut partitions).await;
@@ -73,7 +73,7 @@ fn broker(one: describe_cluster::DescribeClusterBroker) -> BrokerView {
 
 async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterError> {
     let mut topics = cluster.metadata(None).await?.topics;
-    // What people have made comes first: lists are cut.
+    // User topics come first because the output truncates long lists.
     topics.sort_by_key(|topic| topic.is_internal);
     let names = Vec::from_iter(topics.iter().filter_map(|topic| topic.name.as_deref()));
     let min_isr = configs::of_topics(cluster, &names, "min.insync.replicas").await?;
@@ -103,8 +103,7 @@ async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterErro
     Ok(partitions)
 }
 
-/// Finds out how much the replicas lack that are not in sync. The leaders are asked first, so that
-/// what is written meanwhile makes nobody look worse.
+/// Computes the lag of out-of-sync replicas. Leaders are queried first, so that concurrent writes do not inflate it.
 async fn measure(cluster: &Cluster, partitions: &mut [PartitionView]) {
     let lagging = || partitions.iter().filter(|one| one.is_under_replicated());
     let led = lagging().flat_map(|one| one.leader.map(|leader| (leader, place(one))));
@@ -125,7 +124,7 @@ fn place(partition: &PartitionView) -> TopicPartition {
     TopicPartition::new(&*partition.topic, partition.number)
 }
 
-/// Where the logs end on these brokers, as far as they say it.
+/// Fetches the log end offsets of these replicas. Brokers that do not respond are omitted.
 async fn log_ends(
     cluster: &Cluster,
     places: impl Iterator<Item = (i32, TopicPartition)>,
@@ -139,7 +138,7 @@ async fn log_ends(
     for (id, partitions) in wanted {
         let partitions = Vec::from_iter(partitions.into_iter().map(|one| (one, LATEST)));
         let request = broker_client::list_offsets::request(&partitions, Isolation::ReadUncommitted);
-        // Followers answer this one too, and up to the end of their logs.
+        // With this replica ID, followers also respond, and they return their log end offset.
         let request = list_offsets::Request { replica_id: DEBUGGING_CONSUMER, ..request };
         let cluster = cluster.clone();
         asked.spawn(async move {
@@ -148,7 +147,7 @@ async fn log_ends(
     }
     let mut ends = LogEnds::new();
     for (id, answer) in asked.join_all().await {
-        // Of who does not answer nothing is known.
+        // The lag on an unresponsive broker stays unknown.
         let Ok(Ok(answer)) = answer else { continue };
         for topic in answer.topics {
             let known =

@@ -1,5 +1,5 @@
-//! Brokers that are away while something waits for them: one may be starting again, and one that has died would be
-//! waited for for ever.
+//! Tracks offline brokers that a command is waiting for. Such a broker may be restarting, but the command must not wait
+//! forever for a dead one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::time::Instant;
 use super::text::ids;
 use crate::cli::output::complain;
 
-/// Since when each is away.
+/// The time at which each broker was first seen offline.
 #[derive(Debug, Default)]
 pub(super) struct Away(BTreeMap<i32, Instant>);
 
 impl Away {
-    /// Says whom the wait is for when that has changed, and returns those that have been away for so long.
+    /// Records the offline brokers, reports new ones, and returns those that have been offline for at least `timeout`.
     pub(super) fn look(
         &mut self,
         missed: &BTreeSet<i32>,

@@ -1,4 +1,4 @@
-//! `barnabas cluster drain`.
+//! `barnabas cluster drain`: moves all replicas off a broker.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::cli::session::{ClusterArgs, OutputArgs, run_apart};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DrainArgs {
-    /// The broker. It need not run: what it had is then copied from the others.
+    /// The broker to drain. If it is offline, its data is copied from the other replicas.
     #[arg(value_name = "ID")]
     broker: i32,
     /// Lower the replication factor of partitions if too few other brokers are running to keep it.
@@ -40,22 +40,22 @@ pub(in crate::cli) struct DrainArgs {
     cluster: ClusterArgs,
 }
 
-/// What becomes of the partitions of a broker that is to go.
+/// The partitions of the drained broker, grouped by how they are handled.
 #[derive(Debug, Default)]
 struct Leaving {
-    /// As many others are there as they have replicas.
+    /// There are enough other brokers to keep the replication factor.
     moving: BTreeSet<TopicPartition>,
-    /// All others have them already, so they have one replica less.
+    /// All other brokers already have a replica, so the replication factor drops.
     shrinking: BTreeSet<TopicPartition>,
-    /// The same of internal topics: the cluster would give them back to any broker that runs.
+    /// Like `shrinking`, but of internal topics. The controller would add these replicas back while the broker runs.
     staying: BTreeSet<TopicPartition>,
 }
 
-/// How a drain has ended.
+/// The outcome of a drain.
 enum Drained {
-    /// Somebody only wanted to see the plan.
+    /// Only the plan was shown.
     Planned,
-    /// These stay there as long as it runs.
+    /// The broker is empty except for these partitions, which stay while it runs.
     Except(BTreeSet<TopicPartition>),
 }
 
@@ -92,7 +92,7 @@ impl DrainArgs {
         let goal = Goal::Leave([self.broker].into());
         let mut is_agreed = false;
         let mut moved = BTreeSet::new();
-        // New topics may come to it meanwhile.
+        // Repeat, because new topics can be assigned to the broker in the meantime.
         loop {
             let now = placement::look(cluster).await?;
             let others = now.brokers.iter().filter(|one| one.id != self.broker).count();
@@ -126,7 +126,7 @@ impl DrainArgs {
                 return Ok(Drained::Planned);
             }
             is_agreed = true;
-            // Also what moves already, if this is asked a second time.
+            // Also throttle ongoing reassignments, in case the command is being rerun.
             let mut limited = planned.clone();
             let underway = moving.iter().filter_map(|one| now.replicas.get_key_value(one));
             limited.extend(underway.map(|(one, ids)| (one.clone(), ids.clone())));
@@ -160,8 +160,7 @@ impl DrainArgs {
         }
     }
 
-    /// A broker that is away and has something of which the others are too few to keep all replicas: who drains this
-    /// one wants them back.
+    /// Returns another offline broker that has a replica of a shrinking partition. The operator should handle it first.
     fn also_away(&self, leaving: &Leaving, now: &Placement) -> Option<i32> {
         let runs = |id: &i32| now.brokers.iter().any(|one| one.id == *id);
         let mut holders =
@@ -169,7 +168,7 @@ impl DrainArgs {
         holders.find(|id| *id != self.broker && !runs(id))
     }
 
-    /// Says when it may go: the controllers, too, may need it for a while.
+    /// Waits until the broker can be stopped. The metadata quorum may still need it for a while.
     async fn wait_until_spare(&self, staying: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
         let broker = self.broker;
         let topics: BTreeSet<&str> = staying.iter().map(|one| &*one.topic).collect();

@@ -1,4 +1,4 @@
-//! `barnabas cluster elect`.
+//! `barnabas cluster elect`: runs preferred and unclean leader elections.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ElectArgs {
-    /// Only for these topics, or these partitions of them [default: all].
+    /// Topics or partitions to run the election for [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
     topics: Vec<Chosen>,
-    /// The first replica of each partition, if it is in sync. Nothing is lost by it.
+    /// Elect the first replica of each partition if it is in sync. This is the default and loses no data.
     #[arg(long)]
     preferred: bool,
     /// Elect the most complete running replica of partitions without a leader. Records that it lacks are lost.
@@ -33,14 +33,14 @@ pub(in crate::cli) struct ElectArgs {
     cluster: ClusterArgs,
 }
 
-/// A partition that gets another leader.
+/// A planned leader change.
 #[derive(Debug, Serialize)]
 struct Elected {
     topic: String,
     partition: i32,
-    /// None: nobody leads it.
+    /// `None` if the partition has no leader.
     leader: Option<i32>,
-    /// None: whoever is there.
+    /// `None` in an unclean election, where the controller chooses.
     new_leader: Option<i32>,
 }
 
@@ -72,7 +72,7 @@ impl ElectArgs {
         })
     }
 
-    /// What there is to do for a partition.
+    /// Returns the leader change for a partition, if it needs one.
     fn change(&self, now: &Placement, partition: &TopicPartition) -> Option<Elected> {
         let leader = now.leaders.get(partition).copied();
         let new_leader = now.replicas.get(partition).and_then(|replicas| replicas.first()).copied();

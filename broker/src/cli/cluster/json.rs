@@ -1,4 +1,4 @@
-//! The state of a cluster for programs: one object, with every partition that lacks something.
+//! Formats the cluster status as one JSON object, including every offline or under-replicated partition.
 
 use broker_client::admin::quorum::Member;
 use protocol_codec::json::JsonWriter;

@@ -1,4 +1,4 @@
-//! Plans of what moves to which broker, shown before they are carried out, and the way until everything is there.
+//! Plans, shows, starts and waits for partition reassignments.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -21,14 +21,14 @@ use crate::cli::output::size;
 use crate::cli::session::Shown;
 use crate::cli::table::{heading, table};
 
-/// A partition that is to move.
+/// A planned reassignment of one partition.
 #[derive(Debug, Serialize)]
 pub(super) struct Planned {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
     new_replicas: Vec<i32>,
-    /// What goes over the network for it. None: who asks may not see how large it is.
+    /// The bytes to copy over the network. `None` if the user may not see partition sizes.
     copied_bytes: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ impl RackArgs {
     }
 }
 
-/// Plans, with what it costs.
+/// Computes a plan, and table rows with the amount of data to copy.
 pub(super) async fn plan(
     cluster: &Cluster,
     now: &Placement,
@@ -94,16 +94,16 @@ pub(super) async fn plan(
     Ok((planned, shown))
 }
 
-/// Has the planned moves begin.
+/// Starts the planned reassignments.
 pub(super) async fn begin(cluster: &Cluster, planned: &Replicas) -> Result<(), ClusterError> {
     let wanted = planned.iter().map(|(partition, new)| (partition.clone(), Some(new.clone())));
     placement::reassign(cluster, &wanted.collect()).await
 }
 
-/// Waits until none of these partitions moves any more, and shows on a terminal how many do.
+/// Waits for the reassignments of these partitions to complete, showing progress on a terminal.
 ///
 /// # Errors
-/// A broker that is needed for it is away for longer than `patience`.
+/// A required broker is offline for longer than `timeout`.
 pub(super) async fn wait(
     cluster: &Cluster,
     partitions: &BTreeSet<TopicPartition>,
@@ -118,7 +118,7 @@ pub(super) async fn wait(
         let missed = placement::missed(cluster, &moves).await?;
         let draw = |picture: &str| {
             if is_shown {
-                // A progress that cannot be shown is no reason to stop.
+                // Failing to print progress is not a reason to stop.
                 let _ = write!(io::stderr(), "\r\x1b[K{picture}");
             }
         };

@@ -1,4 +1,4 @@
-//! `barnabas cluster quorum`.
+//! `barnabas cluster quorum`: shows the state of the metadata quorum.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! `barnabas cluster reassign`.
+//! `barnabas cluster reassign`: starts, lists, throttles and cancels partition reassignments.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -21,23 +21,22 @@ use crate::cli::session::{ClusterArgs, OutputArgs};
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("goal").multiple(true))]
 pub(in crate::cli) struct ReassignArgs {
-    /// Only these topics, or these partitions of them [default: all].
+    /// Topics or partitions to reassign [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
     topics: Vec<Chosen>,
-    /// Spread them over these brokers, and take them from all others; "all" are those that run.
+    /// Balance the replicas across exactly these brokers; "all" selects every online broker.
     #[arg(long, value_name = "ID,ID", group = "goal")]
     brokers: Option<Brokers>,
-    /// Take them from this broker, and leave on the others what they have. May be repeated.
+    /// Move the replicas off this broker and leave the other replicas unchanged. May be repeated.
     #[arg(long, value_name = "ID", group = "goal", conflicts_with = "brokers")]
     drain: Vec<i32>,
-    /// How many replicas each partition shall have.
+    /// New replication factor.
     #[arg(long, value_name = "N", group = "goal", value_parser = at_least_one)]
     replicas: Option<usize>,
-    /// End the moves that run: what has not moved yet stays where it was.
+    /// Cancel ongoing reassignments. Their partitions keep the original replicas.
     #[arg(long, conflicts_with_all = ["goal", "throttle"])]
     cancel: bool,
-    /// Wait until everything has moved. It fails when a broker that is needed for it is away for longer than
-    /// --timeout.
+    /// Wait for the reassignments to complete. Fails if a required broker is offline for longer than --timeout.
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     #[command(flatten)]
@@ -104,7 +103,7 @@ impl ReassignArgs {
         })
     }
 
-    /// Whether anything was done.
+    /// Plans and starts the reassignments. Returns whether any were started.
     async fn begin(
         &self,
         cluster: &Cluster,
@@ -131,7 +130,7 @@ impl ReassignArgs {
         Ok(goes_on)
     }
 
-    /// All that run, if none is away that has something: it would be taken for gone.
+    /// Returns all online brokers. Fails if an offline broker has replicas, because it would be drained by accident.
     fn all(
         &self,
         now: &Placement,
@@ -148,7 +147,7 @@ impl ReassignArgs {
         }
     }
 
-    /// Shows the moves that run, has them go faster or slower, or ends them. Whether anything was done.
+    /// Lists the ongoing reassignments, then throttles or cancels them. Returns false for a dry run.
     async fn go_on(
         &self,
         cluster: &Cluster,

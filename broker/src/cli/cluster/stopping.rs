@@ -1,26 +1,25 @@
-//! Whether one node may be stopped: what would be lost by it that waiting could save.
+//! Checks whether a node can be stopped safely.
 //!
-//! What no waiting can save, such as a topic with one replica, is said and forbids nothing: otherwise
-//! such a node could never be restarted.
+//! Only problems that waiting can fix block the stop. Others, such as a topic with a single replica, are just reported,
+//! because the node could otherwise never be restarted.
 
 use protocol_codec::json::JsonWriter;
 
 use super::text::{ids, listed};
 use super::view::{ClusterView, PartitionView};
 
-/// The judgement on one node.
+/// The result of the check for one node.
 #[derive(Debug, Default)]
 pub(super) struct Stopping {
     node: i32,
-    /// Why it must stay for now.
+    /// The reasons why the node must keep running for now.
     reasons: Vec<String>,
-    /// What goes on without it only once it is back.
+    /// The things that will be unavailable while the node is down.
     losses: Vec<String>,
 }
 
 impl Stopping {
-    /// # Errors
-    /// The cluster has no such node.
+    /// Runs the check. Fails if the cluster has no such node.
     pub(super) fn judge(view: &ClusterView, node: i32) -> Result<Self, String> {
         let is_voter = view.quorum.voters.iter().any(|voter| voter.id == node);
         if view.broker(node).is_none() && !is_voter {
@@ -74,13 +73,13 @@ impl Stopping {
         }
     }
 
-    /// Whether others may come back into sync who are needed.
+    /// Returns whether the partition needs more in-sync replicas, and other replicas could still catch up.
     fn is_short(&self, partition: &PartitionView) -> bool {
         let others_in_sync = partition.isr.iter().filter(|id| **id != self.node).count();
         others_in_sync < partition.needed().min(self.others(partition))
     }
 
-    /// How many other brokers have a replica.
+    /// Counts the replicas on other brokers.
     fn others(&self, partition: &PartitionView) -> usize {
         partition.replicas.iter().filter(|id| **id != self.node).count()
     }

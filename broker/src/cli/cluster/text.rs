@@ -1,4 +1,4 @@
-//! The state of a cluster for people.
+//! Formats the cluster status as text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -8,10 +8,10 @@ use broker_client::admin::quorum::Member;
 use super::view::{ClusterView, PartitionView};
 use crate::cli::table::{Row, table};
 
-/// As many partitions are named one by one.
+/// The maximum number of partitions to list individually.
 const NAMED_MAX: usize = 10;
 
-/// `a, b, c and 7 more`; `None`: nothing.
+/// Formats a list as `a, b, c and 7 more`. Returns `None` if it is empty.
 pub(super) fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
     let named: Vec<String> = names.by_ref().take(NAMED_MAX).collect();
     let more = names.count();
@@ -40,7 +40,7 @@ fn is_lacking(partition: &PartitionView) -> bool {
     partition.leader.is_none() || partition.is_under_replicated()
 }
 
-/// The state in one line: the worst first.
+/// Summarizes the cluster's health in one line, worst problem first.
 fn verdict(view: &ClusterView) -> String {
     let count =
         |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(|one| is(one)).count();
@@ -64,7 +64,7 @@ fn verdict(view: &ClusterView) -> String {
     }
 }
 
-/// A line for each node, be it broker, controller or both.
+/// Returns a row for each broker and voter.
 fn nodes(view: &ClusterView) -> Vec<Row> {
     let heads =
         ["NODE", "ADDRESS", "RACK", "BROKER", "CONTROLLER", "LEADERS", "REPLICAS", "IN SYNC"];
@@ -87,7 +87,7 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
             or_none(broker.and_then(|one| one.rack.clone())),
             or_none(broker.map(|one| match (one.is_fenced, view.quorum.leader) {
                 (true, _) => "fenced".to_owned(),
-                // Nobody would have noticed that it stopped.
+                // Without an active controller, a stopped broker is not fenced.
                 (false, None) => "unknown".to_owned(),
                 (false, Some(_)) => "online".to_owned(),
             })),
@@ -100,7 +100,7 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
     rows
 }
 
-/// What a voter does for a quorum with this leader.
+/// Describes a voter's state in a quorum with this leader.
 pub(super) fn standing(leader: Option<i32>, voter: &Member) -> String {
     if leader == Some(voter.id) {
         return "active".to_owned();
@@ -147,7 +147,7 @@ fn partition(one: &PartitionView) -> Row {
     ]
 }
 
-/// The partitions of an internal topic, of which nobody wants to read one by one.
+/// Summarizes the unhealthy partitions of an internal topic in one row.
 fn together(topic: &str, lacking: &[&PartitionView]) -> Row {
     let is_led = lacking.iter().all(|one| one.leader.is_some());
     let leader = if is_led { "-" } else { "some offline" };
@@ -157,7 +157,7 @@ fn together(topic: &str, lacking: &[&PartitionView]) -> Row {
     vec![name, leader.to_owned(), same(), same(), same(), ids(&missing)]
 }
 
-/// `1,2,3`
+/// Formats IDs as `1,2,3`.
 pub(super) fn ids<'a>(ids: impl IntoIterator<Item = &'a i32>) -> String {
     ids.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

@@ -1,4 +1,4 @@
-//! `--throttle`: what moves leaves room for clients.
+//! The `--throttle` option, which limits reassignment traffic to leave bandwidth for clients.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -14,8 +14,8 @@ use crate::cli::quota;
 
 #[derive(Debug, Args)]
 pub(super) struct ThrottleArgs {
-    /// Let no broker send or take more than this in a second for the moves, such as 50M; "none" takes such limits
-    /// away. Replicas that are in sync are never slowed.
+    /// Limit each broker's reassignment traffic to this many bytes per second, such as 50M; "none" removes the limit.
+    /// In-sync replicas are never throttled.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<Throttle>,
 }
@@ -48,7 +48,7 @@ impl ThrottleArgs {
         matches!(self.throttle, Some(Throttle::BytesPerSecond(_)))
     }
 
-    /// Says that the limit stays, if there is one.
+    /// Reminds the user that the throttle remains in effect, if one was set.
     pub(super) fn remind(&self) {
         if self.limits() {
             complain(
@@ -57,7 +57,7 @@ impl ThrottleArgs {
         }
     }
 
-    /// Does what was asked for, before these partitions move there, or while they do.
+    /// Sets or removes the throttle for planned or ongoing reassignments, as the option requests.
     pub(super) async fn apply(
         &self,
         cluster: &Cluster,
@@ -73,7 +73,7 @@ impl ThrottleArgs {
         }
     }
 
-    /// Takes the limit away that was asked for, when these partitions have moved.
+    /// Removes the throttle that this command set, after the reassignments have completed.
     pub(super) async fn lift(
         &self,
         cluster: &Cluster,
@@ -83,7 +83,7 @@ impl ThrottleArgs {
     }
 }
 
-/// The topics of these partitions.
+/// Returns the distinct topics of these partitions.
 pub(super) fn topics<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Vec<&'a str> {
     let topics: BTreeSet<&str> = partitions.into_iter().map(|one| &*one.topic).collect();
     topics.into_iter().collect()

@@ -1,4 +1,4 @@
-//! What the nodes of a cluster say of it at one moment, and what follows for each partition.
+//! A snapshot of a cluster's state, and the health of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub(in crate::cli) struct ClusterView {
     pub(in crate::cli) cluster_id: String,
     pub(in crate::cli) brokers: Vec<BrokerView>,
     pub(in crate::cli) quorum: Quorum,
-    /// How far the active controller's clock is ahead of the one here.
+    /// How far the active controller's clock is ahead of the local clock.
     pub(in crate::cli) ahead_ms: Option<i64>,
     pub(in crate::cli) partitions: Vec<PartitionView>,
 }
@@ -21,7 +21,7 @@ pub(in crate::cli) struct ClusterView {
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct BrokerView {
     pub(in crate::cli) id: i32,
-    /// What it tells clients: `host:port`.
+    /// The advertised `host:port`.
     pub(in crate::cli) address: String,
     pub(in crate::cli) rack: Option<String>,
     pub(in crate::cli) is_fenced: bool,
@@ -31,15 +31,15 @@ pub(in crate::cli) struct BrokerView {
 pub(in crate::cli) struct PartitionView {
     pub(in crate::cli) topic: StrBytes,
     pub(in crate::cli) number: i32,
-    /// The cluster keeps its own books there.
+    /// The partition belongs to an internal topic.
     pub(in crate::cli) is_internal: bool,
     pub(in crate::cli) leader: Option<i32>,
-    /// Those that a reassignment is adding are not among them: they are not there yet.
+    /// Excludes replicas that a reassignment is still adding.
     pub(in crate::cli) replicas: Vec<i32>,
     pub(in crate::cli) adding: Vec<i32>,
     pub(in crate::cli) isr: Vec<i32>,
     pub(in crate::cli) min_insync_replicas: usize,
-    /// Records that replicas lack which are not in sync, as far as their brokers say it.
+    /// The lag in records of each out-of-sync replica whose broker responded.
     pub(in crate::cli) behind: BTreeMap<i32, i64>,
 }
 
@@ -48,21 +48,21 @@ impl ClusterView {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
-    /// The nodes that are away, as far as the others miss them.
+    /// Returns the fenced brokers and the voters without recent contact.
     pub(in crate::cli) fn missed(&self) -> BTreeSet<i32> {
         let brokers = self.brokers.iter().filter(|one| one.is_fenced).map(|one| one.id);
         let voters = self.quorum.voters.iter().filter(|one| !one.is_heard()).map(|one| one.id);
         brokers.chain(voters).collect()
     }
 
-    /// Whether this voter is there, if it is asked to agree to something.
+    /// Returns whether a voter can currently count towards a majority.
     pub(in crate::cli) fn is_present(&self, voter: &Member) -> bool {
-        // Of a broker the cluster knows sooner that it went.
+        // Fencing detects a stopped broker sooner than the quorum does.
         let is_fenced = self.broker(voter.id).is_some_and(|broker| broker.is_fenced);
         !is_fenced && voter.is_heard() && voter.is_current()
     }
 
-    /// What works now and will not when it has to, each with what to change.
+    /// Returns warnings about latent problems, each with its fix.
     pub(in crate::cli) fn advice(&self) -> Vec<String> {
         let live_brokers = self.brokers.iter().filter(|broker| !broker.is_fenced).count();
         let mut advice = replication_warnings(live_brokers, |topic| {
@@ -89,7 +89,7 @@ impl PartitionView {
         format!("{}-{}", self.topic, self.number)
     }
 
-    /// The replicas that are not in sync.
+    /// Returns the replicas that are not in the ISR.
     pub(in crate::cli) fn missing(&self) -> impl Iterator<Item = i32> {
         replicas::missing(&self.replicas, &self.isr, &self.adding)
     }
@@ -98,7 +98,7 @@ impl PartitionView {
         self.missing().next().is_some()
     }
 
-    /// How many in-sync replicas `acks=all` needs; never more than there are.
+    /// Returns the ISR size that `acks=all` requires, capped at the replication factor.
     pub(in crate::cli) fn needed(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len()).max(1)
     }

@@ -1,4 +1,4 @@
-//! `barnabas config check`.
+//! `barnabas config check`: validates a node's configuration without starting it.
 
 use std::path::PathBuf;
 

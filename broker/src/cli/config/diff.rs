@@ -1,4 +1,4 @@
-//! `barnabas config diff`.
+//! `barnabas config diff`: compares the configs of brokers, topics and files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,13 +17,13 @@ use crate::cli::table::table;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DiffArgs {
-    /// A broker. May be repeated [default: all].
+    /// A broker to compare. May be repeated [default: all].
     #[arg(long, value_name = "ID", conflicts_with = "topic")]
     broker: Vec<i32>,
-    /// A topic. May be repeated.
+    /// A topic to compare. May be repeated.
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
-    /// A server.properties file: shows what a broker that starts with it does otherwise.
+    /// A server.properties file to compare with the brokers.
     #[arg(long, conflicts_with = "topic")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(in crate::cli) struct DiffArgs {
 
 type Values = BTreeMap<String, Option<String>>;
 
-/// The keys that are not the same everywhere, and what each has.
+/// The keys whose values differ, with the value for each compared resource.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 struct Differences(BTreeMap<String, BTreeMap<String, Option<String>>>);
@@ -95,7 +95,7 @@ fn differences(compared: &BTreeMap<String, Values>) -> Differences {
 impl Shown for Differences {
     fn text(&self) -> String {
         let Some(first) = self.0.values().next() else { return "No differences.\n".to_owned() };
-        // The name of a file stays as it is.
+        // Do not uppercase the headings, because one may be a file name.
         let heads = first.keys().cloned();
         let mut rows = vec![["KEY".to_owned()].into_iter().chain(heads).collect::<Vec<_>>()];
         rows.extend(self.0.iter().map(|(key, values)| {

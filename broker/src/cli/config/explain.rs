@@ -1,4 +1,4 @@
-//! `barnabas config explain`: what the table of configs says of a key.
+//! `barnabas config explain`: shows a key's entry in the config table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,13 +18,13 @@ const SCOPES: [Scope; 4] = [Scope::Topic, Scope::Broker, Scope::Group, Scope::Cl
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExplainArgs {
-    /// A key, or a part of one to see which there are.
+    /// A config key, or part of one to list the matching keys.
     key: String,
     #[command(flatten)]
     output: OutputArgs,
 }
 
-/// A key of one kind of thing; topics and brokers may have one of the same name.
+/// The documentation of a key in one scope. The same key can exist for both topics and brokers.
 #[derive(Debug, Serialize)]
 struct Explained {
     key: &'static str,
@@ -33,15 +33,15 @@ struct Explained {
     #[serde(rename = "type")]
     kind: &'static str,
     allowed: String,
-    /// The broker's keys between whose values a group's has to be.
+    /// The broker configs that bound the value of a group config.
     within: Vec<&'static str>,
     default: Option<&'static str>,
-    /// The broker's keys that decide where this one is not set, the strongest first.
+    /// The broker configs that provide the default, in order of precedence.
     default_from: Vec<&'static str>,
-    /// The topic's keys that decide otherwise for one topic.
+    /// The topic configs that override this broker config.
     overridden_by: Vec<&'static str>,
     change: &'static str,
-    /// Whether it does anything here.
+    /// Whether Barnabas implements the config.
     has_effect: bool,
     /// Why the key is ignored, if it is.
     ignored: Option<String>,
@@ -61,7 +61,7 @@ impl ExplainArgs {
     }
 }
 
-/// The row of a key, which may have a listener's prefix.
+/// Looks up a key, which may have a listener prefix.
 fn find(scope: Scope, key: &str) -> Option<&'static ConfigKey> {
     let without_listener = || table::find(scope, table::strip_listener_prefix(key)?);
     table::find(scope, key).or_else(without_listener)
@@ -104,26 +104,26 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
     }
 }
 
-/// A key among others.
+/// A key in a search result.
 #[derive(Clone, Debug, Serialize)]
 struct Named {
     key: &'static str,
     documentation: &'static str,
 }
 
-/// All that can be set, by name.
+/// Returns the documentation of all public keys, by name.
 fn named() -> BTreeMap<&'static str, &'static str> {
     let keys = SCOPES.into_iter().flat_map(table::keys).filter(|key| !key.internal);
     keys.map(|key| (key.name, key.doc)).collect()
 }
 
-/// The keys with this in their names.
+/// Returns the keys whose names contain `part`.
 fn with(part: &str) -> Vec<Named> {
     let named = named().into_iter().filter(|(key, _)| key.contains(part));
     named.map(|(key, documentation)| Named { key, documentation }).collect()
 }
 
-/// There is no such key; perhaps another one, or another word, was meant.
+/// Returns the error for an unknown key, with a similar key or word if there is one.
 fn meant(typed: &str) -> String {
     let names = named();
     let words: BTreeSet<&str> = names.keys().flat_map(|name| name.split('.')).collect();

@@ -1,4 +1,4 @@
-//! `barnabas config get`.
+//! `barnabas config get`: shows the configs of a resource.
 
 use broker_client::admin::configs;
 use broker_client::admin::configs::{Config, Source};
@@ -14,12 +14,12 @@ use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GetArgs {
-    /// The keys [default: those that somebody has set].
+    /// Keys to show [default: all that are explicitly set].
     #[arg(value_name = "KEY")]
     keys: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Show those that nobody has set too.
+    /// Also show configs that have their default value.
     #[arg(long, conflicts_with = "keys")]
     all: bool,
     #[command(flatten)]
@@ -51,10 +51,10 @@ impl GetArgs {
         self.output.show(&configs)
     }
 
-    /// The group, if there is none of this name: that may be a slip, or it is yet to begin.
+    /// Returns the group's ID if it does not exist, which can be a typo or a group that has not started yet.
     async fn missing_group(&self, cluster: &Cluster) -> Option<&str> {
         let group = self.target.group.as_ref()?;
-        // Who may not describe groups may still see their configs.
+        // A user may be allowed to describe a group's configs but not the group.
         let is_there = groups::describe(cluster, group).await.map_or(true, |one| one.is_there());
         (!is_there).then_some(group)
     }

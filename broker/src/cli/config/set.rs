@@ -1,4 +1,4 @@
-//! `barnabas config set`.
+//! `barnabas config set`: changes the dynamic configs of a resource.
 
 use broker_client::admin::configs;
 use broker_client::admin::configs::{Change, Resource};
@@ -16,15 +16,15 @@ use crate::cli::session::{ClusterArgs, setting};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetArgs {
-    /// The configs, all of which are set or none. Times may be written as 7d, 12h, 30m or 10s.
+    /// Configs to set; all changes are applied atomically. Durations can be written as 7d, 12h, 30m or 10s.
     #[arg(value_name = "KEY=VALUE", value_parser = setting, required_unless_present = "unset")]
     set: Vec<(String, String)>,
-    /// A config that shall be as if nobody had set it. May be repeated.
+    /// Reset a config to its default. May be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Only ask whether it could be done.
+    /// Validate the changes without applying them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -51,7 +51,7 @@ impl SetArgs {
         })
     }
 
-    /// Brokers take any key, as it may be one of a plugin.
+    /// Brokers accept unknown keys because they may belong to a plugin.
     fn warn_of_unknown_keys(&self) {
         let keys = self
             .set
@@ -76,7 +76,7 @@ impl SetArgs {
         if topic.is_empty() {
             return;
         }
-        // Who may set it need not see the topic and the brokers. It is set all the same.
+        // The config is already set, so ignore errors. The user may not be allowed to describe the topic or brokers.
         if let Ok(Some(why)) = dead_letters::obstacle(cluster, topic).await {
             complain(&format!("topic {topic} will not receive DLQ records: {why}"));
         }
@@ -86,7 +86,7 @@ impl SetArgs {
 const BY_RESTART: &str = "set it in the node's server.properties or with barnabas server --override KEY=VALUE, then \
      restart the node";
 
-/// Whether a broker reads such a key only when it starts. Kafka has no code for that.
+/// Returns whether the error is about a read-only config. Kafka has no error code for that.
 fn is_read_only(error: &ClusterError) -> bool {
     error.to_string().contains("Cannot update these configs dynamically")
 }

@@ -1,7 +1,7 @@
-//! Printed records on their way to whoever reads them at the other end of stdout.
+//! Writes formatted records to stdout and tracks how far the reader has got.
 //!
-//! Who reads slowly must hold up neither signals nor the group, so a pipe can be written to without blocking, whole
-//! records at a time. Such a pipe also tells how much of it was taken: nothing counts as read before that.
+//! A slow reader must not block signal handling or the group, so pipes are written without blocking, whole records at a
+//! time. A record counts as consumed only once it has been read from the pipe.
 
 mod queue;
 
@@ -18,61 +18,61 @@ use tokio::time::{sleep, timeout};
 
 use self::queue::Queue;
 
-/// For so long a slow reader is waited for, when his records are handed over to others or reading ends.
+/// How long to wait for a slow reader before a rebalance or exit.
 pub(super) const LAST_TIME: Duration = Duration::from_secs(2);
 
-/// `head` takes more than it wants, and is gone within this.
+/// `head` reads more than it prints, and exits within this time.
 const GONE_WITHIN: Duration = Duration::from_millis(200);
 
-/// Between two looks whether a pipe is empty: no event tells it.
+/// The interval for polling whether the pipe is empty. There is no event for that.
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
 
 pub(in crate::cli) struct Delivery {
-    /// Stdout, if it is one and must not block.
+    /// Stdout, if it is a pipe and writes must not block.
     pipe: Option<pipe::Sender>,
     queue: RefCell<Queue>,
 }
 
 impl Delivery {
-    /// Blocks while nobody reads, as most programs do: signals end them all the same.
+    /// Creates a writer that blocks on a full pipe. The default signal handlers still end the process.
     pub(in crate::cli) fn blocking() -> Self {
         Self { pipe: None, queue: RefCell::default() }
     }
 
-    /// For who hears signals himself. Must run within the runtime. What is no pipe blocks all the same.
+    /// Creates a writer for commands that handle signals. It still blocks unless stdout is a pipe. Needs a runtime.
     pub(in crate::cli) fn patient() -> Self {
-        // The same pipe, opened once more: other processes may write to it too, and expect it to block.
+        // Reopen the pipe, because other processes may share the descriptor and expect it to block.
         let pipe = pipe::OpenOptions::new().open_sender("/proc/self/fd/1");
         Self { pipe: pipe.ok(), ..Self::blocking() }
     }
 
-    /// Takes a record that is to be written, and where its partition goes on behind it.
+    /// Queues a record. `position` is its partition and the next offset.
     pub(super) fn print(&self, place: (i32, i64), write: impl FnOnce(&mut Vec<u8>)) {
         self.queue.borrow_mut().print(place, write);
     }
 
-    /// The partition goes on here behind what was printed, though nothing more is.
+    /// Advances a partition's position without printing anything.
     pub(super) fn pass(&self, place: (i32, i64)) {
         self.queue.borrow_mut().pass(place);
     }
 
-    /// Bytes that were printed and not yet written.
+    /// Returns the number of bytes that are queued but not written.
     pub(super) fn waiting(&self) -> usize {
         self.queue.borrow().waiting().len()
     }
 
-    /// Writes all that was printed.
+    /// Writes all queued records.
     pub(super) async fn write(&self) -> io::Result<()> {
         match &self.pipe {
             Some(pipe) => self.write_to(pipe).await?,
             None => {
                 self.queue.borrow_mut().write_all(|bytes| io::stdout().write_all(bytes))?;
                 io::stdout().flush()?;
-                // Whatever else is waited for gets its turn.
+                // Let other futures run, such as the stop signal.
                 tokio::task::yield_now().await;
             }
         }
-        // What was taken need not be remembered.
+        // Discard the bookkeeping for consumed records.
         self.taken();
         Ok(())
     }
@@ -88,61 +88,60 @@ impl Delivery {
         Ok(())
     }
 
-    /// From now on partitions go on here, until records of theirs are printed.
+    /// Resets the position of each partition.
     pub(super) fn begin(&self, places: BTreeMap<i32, i64>) {
         self.queue.borrow_mut().begin(places);
     }
 
-    /// Forgets what was printed and not written, and says how many records that were. One that has begun is still brought
-    /// to its end.
+    /// Discards the unwritten records and returns their number. A partially written record is still completed.
     pub(super) fn withdraw(&self) -> u64 {
         self.queue.borrow_mut().withdraw()
     }
 
-    /// Where partitions go on behind all that was printed, and not withdrawn.
+    /// Returns the positions after all queued records that were not discarded.
     pub(super) fn printed(&self) -> BTreeMap<i32, i64> {
         self.queue.borrow_mut().printed()
     }
 
-    /// The same behind what was taken.
+    /// Returns the positions after the records that the reader has consumed.
     pub(super) fn taken(&self) -> BTreeMap<i32, i64> {
         self.queue.borrow_mut().taken(self.unread())
     }
 
-    /// Waits until nothing is left in the pipe.
+    /// Waits until the pipe is empty.
     pub(super) async fn all_taken(&self) {
         while self.unread() > 0 {
             sleep(LOOK_PAUSE).await;
         }
     }
 
-    /// Brings to its end what has begun, and gives whoever reads a last chance to take it.
+    /// Completes the pending output and gives the reader a last chance to consume it.
     pub(super) async fn finish(&self) {
         let last = async {
             self.write().await?;
             self.all_taken().await;
             io::Result::Ok(())
         };
-        // Whether he has taken it is seen by what is left.
+        // Errors can be ignored, because the unread bytes show what was consumed.
         tokio::select! {
             () = self.closed() => {}
             _ = timeout(LAST_TIME, last) => {}
         }
     }
 
-    /// Whether nobody reads any more, now that all is written.
+    /// Returns whether the reader closes the pipe shortly after all output was written.
     pub(super) async fn is_left(&self) -> bool {
         self.pipe.is_some() && timeout(GONE_WITHIN, self.closed()).await.is_ok()
     }
 
     async fn closed(&self) {
         let Some(pipe) = &self.pipe else { return pending().await };
-        // It fails only together with the runtime.
+        // This only fails when the runtime shuts down.
         let _ = pipe.ready(Interest::ERROR).await;
     }
 
     fn unread(&self) -> usize {
-        // Pipes always tell it.
+        // FIONREAD always succeeds on a pipe.
         let unread = self.pipe.as_ref().map_or(Ok(0), ioctl_fionread).unwrap_or(0);
         usize::try_from(unread).unwrap_or(usize::MAX)
     }

@@ -1,5 +1,5 @@
-//! What ends reading before its time: that nobody takes any more what is written and, for a member of a group, who
-//! has to say goodbye, the signals that otherwise end the process.
+//! Conditions that stop consuming early: a closed stdout, an idle timeout, and SIGINT or SIGTERM for group members,
+//! which must leave the group before exiting.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 pub(in crate::cli) struct Stop(Pin<Box<dyn Future<Output = ()>>>);
 
 impl Stop {
-    /// Must run within the runtime.
+    /// Must be called within the runtime.
     pub(in crate::cli) fn new(by_signals: bool) -> io::Result<Self> {
         if !by_signals {
             return Ok(Self(Box::pin(nobody_reads())));
@@ -32,7 +32,7 @@ impl Stop {
         })))
     }
 
-    /// The same, or that no record has come for too long.
+    /// Also stops when the idle timer expires.
     pub(in crate::cli) fn or_silence(self, silence: Silence) -> Self {
         let Self(other) = self;
         Self(Box::pin(async move {
@@ -43,16 +43,16 @@ impl Stop {
         }))
     }
 
-    /// Waits for it. Nothing is to be read after that.
+    /// Waits for the stop condition.
     pub(in crate::cli) async fn reached(&mut self) {
         (&mut self.0).await;
     }
 }
 
-/// Since when no record has come, and how long that may last. Clones are the same.
+/// Tracks how long no record has arrived. Clones share the timer.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Silence {
-    /// None while a record is being written, however long somebody takes to read it.
+    /// `None` while a record is being written, so that a slow reader does not count as idle time.
     since: Arc<Mutex<Option<Instant>>>,
     limit: Duration,
 }
@@ -66,7 +66,7 @@ impl Silence {
         *self.since.lock() = None;
     }
 
-    /// All that has come is written.
+    /// Restarts the timer once all received records are written.
     pub(super) fn falls(&self) {
         self.since.lock().get_or_insert_with(Instant::now);
     }
@@ -84,19 +84,18 @@ impl Silence {
     }
 }
 
-/// Waits until the other end of a pipe is closed. Without this `consume --follow | head -1` would go on until the
-/// next record comes.
+/// Waits until the reader closes the pipe. Otherwise `consume --follow | head -1` would run until the next record.
 async fn nobody_reads() {
-    // The same pipe, opened once more: this end does not block, and the other one still does.
+    // Reopen the pipe, so that only this descriptor is non-blocking.
     match pipe::OpenOptions::new().open_sender("/proc/self/fd/1") {
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
         Err(error) if error.raw_os_error() == Some(Errno::NXIO.raw_os_error()) && is_pipe() => {}
-        // It is no pipe.
+        // Stdout is not a pipe.
         _ => std::future::pending().await,
     }
 }
 
-/// A socket cannot be opened again either.
+/// Distinguishes a closed pipe from a socket, which cannot be reopened either.
 fn is_pipe() -> bool {
     use std::os::unix::fs::FileTypeExt as _;
     std::fs::metadata("/proc/self/fd/1").is_ok_and(|stdout| stdout.file_type().is_fifo())

@@ -1,4 +1,4 @@
-//! How records are written: their values as lines, as JSON, or as a pattern says.
+//! Formats consumed records as lines, as JSON, or with a kcat-style format string.
 
 use std::io::{self, Write as _};
 
@@ -9,16 +9,16 @@ use broker_client::consumer::ConsumerRecord;
 use super::kafka_form::KafkaForm;
 use crate::cli::zone::ZoneArgs;
 
-/// What becomes of a record.
+/// The output format for records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     Json,
     Pattern(Vec<Piece>),
-    /// As Kafka's tool writes them.
+    /// The format of `kafka-console-consumer`.
     Kafka(KafkaForm),
 }
 
-/// A piece of a pattern.
+/// A literal or placeholder in a format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Piece {
     Text(Vec<u8>),
@@ -26,32 +26,32 @@ pub(super) enum Piece {
     Partition,
     Offset,
     Key,
-    /// Its length in bytes, or -1.
+    /// The length in bytes, or -1 for null.
     KeyLength,
     Value,
     ValueLength,
     Headers,
-    /// In ms since 1970.
+    /// Milliseconds since the Unix epoch.
     Timestamp,
     Time,
 }
 
-/// How bytes of records are written.
+/// How the bytes of keys, values and headers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bytes {
     AsTheyAre,
-    /// For a terminal: what would move its cursor, or do worse, is shown as `\x1b`.
+    /// For terminals: control characters are escaped, such as `\x1b`.
     Harmless,
     Hex,
 }
 
 impl Form {
-    /// The value and the end of a line.
+    /// Returns the default format: the value and a newline.
     pub(super) fn lines() -> Self {
         Self::Pattern(vec![Piece::Value, Piece::Text(b"\n".to_vec())])
     }
 
-    /// A pattern with the letters of kcat, and some more.
+    /// Parses a format string. It supports kcat's placeholders and a few more.
     pub(super) fn pattern(text: &str) -> Result<Self, String> {
         if matches!(text, "json" | "hex" | "text") {
             return Err(format!(
@@ -170,7 +170,7 @@ impl Bytes {
     }
 }
 
-/// `name=value,name=value`
+/// Writes headers as `name=value,name=value`.
 fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: Bytes) -> io::Result<()> {
     for (at, header) in record.headers.enumerate() {
         if at > 0 {
@@ -185,7 +185,7 @@ fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: Bytes) -> io::
     Ok(())
 }
 
-/// What comes after a backslash.
+/// Parses the escape sequence after a backslash.
 fn escaped(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
     Ok(match rest.next() {
         Some('n') => b'\n',

@@ -1,7 +1,7 @@
-//! Reading as a member of a group: a share of the partitions, from where the group was.
+//! Consumes as a member of a consumer group.
 //!
-//! What was printed and taken is committed, once a second and at the end: after a crash some records are printed again,
-//! and none is left out. Whoever takes his time with what was printed stays a member.
+//! Offsets of records that were read from stdout are committed every second and at the end. Delivery is at-least-once:
+//! a crash can repeat records but never skips them. A slow reader does not cause the member to be evicted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,13 +24,13 @@ use crate::cli::zone::now_ms;
 
 const COMMIT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a member reads no further.
+/// The reason why a member stopped reading its assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// All was read that was to be.
+    /// The end of the requested range was reached.
     Done,
     Stopped,
-    /// The partitions are being shared anew.
+    /// The group is rebalancing.
     Shared,
 }
 
@@ -59,13 +59,13 @@ pub(super) async fn consume(
             };
             continue;
         }
-        // The group would notice by itself, only later.
+        // Leaving is only an optimization, because the session would expire anyway.
         let _ = timeout(LAST_TIME, member.leave()).await;
         return ended.map(|_| ());
     }
 }
 
-/// `known`: how many partitions the topic had when this began.
+/// Reads the current assignment. `initial_partitions` is the topic's partition count when the command started.
 async fn read(
     cluster: &Cluster,
     (topic, known): (&str, usize),
@@ -116,24 +116,24 @@ async fn read(
     }
 }
 
-/// Where the group goes on, now that nothing more is written here. None: where it was.
+/// Returns the offsets to commit after output has stopped, or `None` to keep the committed offsets.
 async fn done_with(end: End, printer: &Printer, delivery: &Delivery) -> Option<BTreeMap<i32, i64>> {
-    // So many were asked for, and taken: `-n 1 | head -1` is done with one.
+    // The requested count was reached, so `-n 1 | head -1` commits exactly one record.
     if printer.is_full() {
         return Some(delivery.taken());
     }
-    // Nobody knows how much of what was taken last was looked at.
+    // The reader has exited, and may have discarded part of its last read.
     if delivery.is_left().await {
         return None;
     }
     Some(match end {
-        // What is still in the pipe is read here, and whoever comes next would print it again.
+        // The records still in the pipe will be read here, so the next owner must not print them again.
         End::Shared => delivery.printed(),
         End::Done | End::Stopped => delivery.taken(),
     })
 }
 
-/// Waits for a share: there are more members than partitions, for now.
+/// Waits for an assignment while the group has more members than partitions.
 async fn wait(member: &Member, until: Until, stop: &mut Stop) -> End {
     let left = match until {
         Until::Later(time) => Duration::from_millis(u64::try_from(time - now_ms()).unwrap_or(0)),
@@ -146,8 +146,8 @@ async fn wait(member: &Member, until: Until, stop: &mut Stop) -> End {
     }
 }
 
-/// Begins where the group was. Where it has not been yet its place is set now, even if no record comes: what comes later
-/// is for it. So is all that is in partitions which have come since.
+/// Creates a consumer at the committed offsets. A partition without one gets its start position committed even if no
+/// record arrives, so that later records are not skipped. Newly added partitions are read from their start.
 async fn begin(
     cluster: &Cluster,
     (topic, known): (&str, usize),
@@ -176,8 +176,8 @@ async fn begin(
     Ok((topic, consumer))
 }
 
-/// Commits what was taken, as long as this member has a say. Who has taken something goes on a moment later: `head`
-/// takes more than it looks at.
+/// Commits consumed offsets until the generation ends. Each commit lags by one interval, because `head` reads more than
+/// it prints.
 async fn keep_committing(
     member: &Member,
     topic: &Topic,
@@ -189,9 +189,9 @@ async fn keep_committing(
         if taken != committed {
             match member.commit(topic, &taken).await {
                 Ok(()) => committed = taken,
-                // Others have these partitions by now, and print again what was not committed.
+                // Other members now own these partitions and will repeat the uncommitted records.
                 Err(error) if is_of_another_generation(&error) => return Ok(End::Shared),
-                // With what is taken until then. Whoever reads the topic notices that it is gone.
+                // Retry with the next offsets. If the topic was deleted, the fetch loop reports it.
                 Err(error) if error.may_pass_later() => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! Records as `kafka-console-consumer` writes them: the value, and before it whatever its properties ask for.
+//! Formats records like `kafka-console-consumer`: the value, preceded by the fields that its properties enable.
 
 use std::io::Write as _;
 
@@ -6,7 +6,7 @@ use broker_client::consumer::ConsumerRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct KafkaForm {
-    /// What stands before the time, if it is written.
+    /// The label before the timestamp, or `None` to omit the timestamp.
     pub(in crate::cli) timestamp: Option<&'static str>,
     pub(in crate::cli) has_partition: bool,
     pub(in crate::cli) has_offset: bool,
@@ -16,20 +16,20 @@ pub(in crate::cli) struct KafkaForm {
     pub(in crate::cli) separator: Vec<u8>,
     pub(in crate::cli) end: Vec<u8>,
     pub(in crate::cli) headers_separator: Vec<u8>,
-    /// Stands for what is nothing at all.
+    /// The text printed for null.
     pub(in crate::cli) null: Vec<u8>,
 }
 
-/// What bytes stand for.
+/// How a key or value is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Deserializer {
     Text,
-    /// A whole number of 2, 4 or 8 bytes, the highest first.
+    /// A big-endian integer of 2, 4 or 8 bytes.
     Integer,
 }
 
 impl Deserializer {
-    /// By the name of Kafka's class.
+    /// Looks up a deserializer by its Java class name.
     pub(in crate::cli) fn from_name(name: &str) -> Option<Self> {
         let class = name.strip_prefix("org.apache.kafka.common.serialization.")?;
         Some(match class {
@@ -46,7 +46,7 @@ impl Deserializer {
             (Self::Integer, [a, b, c, d, e, f, g, h]) => {
                 i64::from_be_bytes([*a, *b, *c, *d, *e, *f, *g, *h])
             }
-            // What is no number is shown as it is.
+            // Print anything that is not an integer unchanged.
             _ => return out.extend_from_slice(bytes),
         };
         out.extend_from_slice(number.to_string().as_bytes());
@@ -83,7 +83,7 @@ impl KafkaForm {
             }
         }
         if out.len() > start {
-            // The last column ends the line.
+            // Replace the last separator with the line terminator.
             out.truncate(out.len() - self.separator.len());
             out.extend_from_slice(&self.end);
         }

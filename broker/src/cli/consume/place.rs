@@ -1,4 +1,4 @@
-//! Where reading begins and ends, as people say it.
+//! Parses the `--from` and `--until` positions.
 
 use broker_client::admin::offsets::{At, Position};
 use broker_client::consumer::offsets::Place;
@@ -6,7 +6,7 @@ use broker_client::consumer::offsets::Place;
 use crate::cli::position;
 use crate::cli::zone::ZoneArgs;
 
-/// What other commands take too; there is no place yet to go back from, so `-N` is the last N of each partition.
+/// Parses a position like other commands. There is no current offset, so `-N` means the last N records.
 pub(super) fn place(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Place, String> {
     let position = position::parse(text, zone, now_ms);
     let position = position.map_err(|failure| {

@@ -1,4 +1,4 @@
-//! Chooses the records that are wanted, and gives them the form in which they are written.
+//! Filters and formats consumed records.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
@@ -18,7 +18,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::complain;
 use crate::cli::zone::ZoneArgs;
 
-/// More than this is written at once.
+/// The output is flushed once it exceeds this size.
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// The output is also flushed after this many records, because even an empty record takes memory until then.
@@ -31,19 +31,19 @@ pub(in crate::cli) struct Printer {
     zone: ZoneArgs,
     grep: Option<Regex>,
     registry: Option<Registry>,
-    /// How many records are still wanted, if not all.
+    /// The number of records left to print, or `None` if there is no limit.
     left: Option<u64>,
-    /// Records of this time or later are not wanted.
+    /// Records at or after this time are not printed.
     pub(super) before_ms: Option<i64>,
-    /// The first of them in each partition: the next reader begins there, whatever was printed behind it.
+    /// The first such record in each partition. The committed offset never passes it, even if later ones are printed.
     left_out: BTreeMap<i32, i64>,
     printed: u64,
-    /// Is told of each record.
+    /// Paused for each printed record.
     pub(super) silence: Option<Silence>,
 }
 
 impl Printer {
-    /// Writes as Kafka's tool does, no more than `count` records.
+    /// Creates a printer that prints at most `count` records like `kafka-console-consumer`.
     pub(in crate::cli) fn as_kafka(
         topic: &str,
         form: KafkaForm,
@@ -97,7 +97,7 @@ impl Printer {
         })
     }
 
-    /// Prints what is wanted of these.
+    /// Prints the fetched records that pass the filters.
     pub(super) async fn print(
         &mut self,
         fetched: &Fetched,
@@ -142,7 +142,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Where a group goes on when all before this offset is done with.
+    /// Returns the position to commit once all records before `offset` are consumed.
     fn place(&self, partition: i32, offset: i64) -> (i32, i64) {
         let left_out = self.left_out.get(&partition);
         (partition, left_out.map_or(offset, |left_out| offset.min(*left_out)))
@@ -163,33 +163,33 @@ impl Printer {
         out.push(b'\n');
     }
 
-    /// Prints nothing more for now, and takes back what has not left yet.
+    /// Discards the records that have not been written yet.
     pub(super) fn pause(&mut self, delivery: &Delivery) {
         let withdrawn = delivery.withdraw();
-        // Others may get further before this partition is read here again.
+        // Other members may advance this partition before it is assigned here again.
         self.left_out.clear();
         self.printed -= withdrawn;
         self.left = self.left.map(|left| left + withdrawn);
     }
 
-    /// Whether nothing more is wanted.
+    /// Returns whether the record limit has been reached.
     pub(super) fn is_full(&self) -> bool {
         self.left == Some(0)
     }
 
-    /// Has Kafka's form write times, which are called so.
+    /// Enables timestamps in the Kafka format, with the given label.
     pub(in crate::cli) fn name_times(&mut self, word: &'static str) {
         if let Form::Kafka(form) = &mut self.form {
             form.timestamp = Some(word);
         }
     }
 
-    /// How many records were written.
+    /// Returns the number of records printed.
     pub(in crate::cli) fn printed(&self) -> u64 {
         self.printed
     }
 
-    /// A key or a value as its schema says, if it has one.
+    /// Decodes a key or value with its schema, if it has one.
     fn read(&mut self, field: Option<&[u8]>) -> Option<(String, SchemaRef)> {
         match self.registry.as_mut()?.decode(field?) {
             Decoded::Json(json, schema) => Some((json, schema)),

@@ -1,4 +1,4 @@
-//! Reading partitions to their end, and printing what comes.
+//! The loop that fetches records and prints them.
 
 use std::time::Duration;
 
@@ -17,21 +17,21 @@ use crate::cli::zone::now_ms;
 pub(in crate::cli) enum Until {
     Never,
     Place(Place),
-    /// At a time, in ms, that was still to come when this began.
+    /// At a timestamp in ms that was in the future when the command started.
     Later(i64),
 }
 
 impl Until {
-    /// Whether records are waited for that nobody has written yet.
+    /// Returns whether the consumer waits for records that have not been produced yet.
     pub(super) fn is_to_come(self) -> bool {
         !matches!(self, Self::Place(_))
     }
 }
 
-/// After so long it is more than another broker that takes over.
+/// Shorter outages are normal leader changes and are not reported.
 const ABSENCE_SAID_AFTER: Duration = Duration::from_secs(1);
 
-/// Whether it was said that nothing can come now.
+/// Whether the current outage has been reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Absence {
     Unsaid,
@@ -39,7 +39,7 @@ pub(super) enum Absence {
 }
 
 impl Absence {
-    /// Says once each time why nothing comes, and has not for so long.
+    /// Reports each outage once. `outage` holds its error and duration so far.
     pub(super) fn tell(self, trouble: Option<(&ClusterError, Duration)>) -> Self {
         match (self, trouble) {
             (_, None) => Self::Unsaid,
@@ -62,7 +62,7 @@ pub(super) struct Reading<'a> {
     consumer: Consumer,
     printer: &'a mut Printer,
     delivery: &'a Delivery,
-    /// The end is to be looked for at this time.
+    /// The time at which to resolve the end offsets.
     ends_at: Option<i64>,
     absence: Absence,
 }
@@ -82,13 +82,13 @@ impl<'a> Reading<'a> {
         Self { consumer, printer, delivery, ends_at, absence: Absence::Unsaid }
     }
 
-    /// Prints all that is to be read. Who drops this before it ends reads on with a new one.
+    /// Prints records until the end. If the future is dropped early, a new loop is needed to continue.
     pub(super) async fn print(mut self) -> Result<(), Failure> {
         while self.step().await? == Step::More {}
         Ok(())
     }
 
-    /// Prints what comes next, or nothing after half a second.
+    /// Prints the next fetched records. Returns after half a second if there are none.
     async fn step(&mut self) -> Result<Step, Failure> {
         let Some(fetched) = self.consumer.next().await? else { return Ok(Step::Ended) };
         let trouble = self.consumer.trouble();

@@ -1,4 +1,4 @@
-//! Whether clients here reach each broker where it tells them to: the mistake that everybody makes once.
+//! Checks that each broker is reachable from this machine at its advertised address, a very common mistake.
 
 use std::io;
 use std::time::Duration;
@@ -15,28 +15,28 @@ use super::finding::{Check, Finding};
 use crate::cli::cluster::view::ClusterView;
 use crate::cli::session::{CLIENT_ID, client};
 
-/// A machine that is there answers sooner.
+/// The timeout for DNS resolution and for the TCP connection.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
-/// Proving who is who takes longer.
+/// Longer than the connect timeout, because it includes TLS and SASL.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// Who is denied to be another node is asked in this version (KIP-1242).
+/// The ApiVersions version in which a broker checks the expected node ID (KIP-1242).
 const VERSION_WITH_NODE: i16 = 5;
 
-/// Why nobody gets through to a broker.
+/// The reason why a broker is unreachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Unreached {
     Unresolved,
     Refused,
     Silent,
-    /// There is somebody, who does not let clients in like this.
+    /// The port is open, but the handshake or authentication failed.
     NotLetIn(String),
     OtherNode,
     Other(String),
 }
 
-/// Tries the address that each broker tells clients.
+/// Probes the advertised address of each unfenced broker.
 pub(super) async fn look(view: &ClusterView, security: &Security) -> Vec<Finding> {
     let mut attempts = JoinSet::new();
     for broker in view.brokers.iter().filter(|broker| !broker.is_fenced) {
@@ -66,7 +66,7 @@ async fn reach(told: &str, id: i32, security: Security) -> Result<(), Unreached>
     Err(why)
 }
 
-/// Speaks to who listens there, as clients do.
+/// Connects like a client and checks that the expected node responds.
 async fn get_in(address: Address, id: i32, security: Security) -> Result<(), Unreached> {
     let config = ClientConfig { security, ..client(ANSWER_TIME) };
     let client = Client::connect(address, config);

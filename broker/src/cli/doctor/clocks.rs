@@ -1,12 +1,12 @@
-//! Whether clocks agree. No request of Kafka's protocol asks a broker for its time, but the active controller says
-//! when it has heard of whom: run on each node's machine, this compares all of them with one.
+//! Checks for clock skew. No Kafka API returns a broker's time, but DescribeQuorum reveals the active controller's.
+//! Running the check on every node's machine compares all clocks with that one.
 
 use super::finding::{Check, Finding};
 
-/// Certificates, tokens and logins bear more, records get their times in a wrong order with less.
+/// Certificates and tokens tolerate more skew, but record timestamps get out of order with even less.
 const APART_MS_MAX: i64 = 2_000;
 
-/// `ahead_ms`: how far the active controller's clock is ahead of the one here, if it has told.
+/// `ahead_ms` is how far the active controller's clock is ahead of the local one, if known.
 pub(super) fn judge(ahead_ms: Option<i64>) -> Option<Finding> {
     let ahead_ms = ahead_ms.filter(|ms| ms.abs() > APART_MS_MAX)?;
     let (seconds, side) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });

@@ -1,4 +1,4 @@
-//! Disks: full, given up, or slow to make records durable.
+//! Checks for disks that are nearly full, offline, hung or slow to fsync.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,13 +12,13 @@ use rustix::fs::{Mode, OFlags};
 use super::finding::{Check, Finding};
 use crate::cli::output::size;
 
-/// With less of a disk left, one busy hour may fill it.
+/// With less free space, one busy hour can fill the disk.
 const LEFT_PERCENT_MIN: i64 = 5;
 
-/// Even a disk that turns is quicker.
+/// Even a hard disk is faster than this.
 const SYNC_TIME_MAX: Duration = Duration::from_millis(50);
 
-/// Syncs that are timed: one alone may have waited for others.
+/// The number of fsyncs to time, because a single one may be delayed by other I/O.
 const SYNCS: usize = 5;
 
 pub(super) fn judge(disks: &BTreeMap<i32, Vec<Disk>>) -> Vec<Finding> {
@@ -53,10 +53,7 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
     })
 }
 
-/// Measures how long a log directory of this machine takes to make something durable.
-///
-/// # Errors
-/// Why it cannot be measured.
+/// Measures the fsync latency of a local log directory. The error explains why it could not be measured.
 pub(super) fn look_here(path: &Path) -> Result<Option<Finding>, String> {
     let time = sync_time(path).map_err(|error| {
         format!("cannot measure the fsync latency of {}: {error}", path.display())
@@ -64,10 +61,10 @@ pub(super) fn look_here(path: &Path) -> Result<Option<Finding>, String> {
     Ok(judge_sync(path, time))
 }
 
-/// The time in the middle of a few.
+/// Returns the median fsync latency.
 fn sync_time(path: &Path) -> io::Result<Duration> {
     const PAGE: [u8; 4096] = [0; 4096];
-    // A file without a name: nobody who looks into the directory sees it, and nothing is left of it.
+    // An unnamed temporary file is invisible in the directory and leaves nothing behind.
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let mut file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
     let mut times = [Duration::ZERO; SYNCS];
@@ -119,7 +116,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         assert!(judge_sync(directory.path(), SYNC_TIME_MAX).is_none());
         assert!(judge_sync(directory.path(), 2 * SYNC_TIME_MAX).is_some());
-        // Some file systems have no files without names, and say so.
+        // This fails on file systems without `O_TMPFILE`.
         let _ = look_here(directory.path());
         assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }

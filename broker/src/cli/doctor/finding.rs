@@ -1,4 +1,4 @@
-//! What the checks have come to.
+//! The findings and report of `barnabas doctor`.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::cli::session::Shown;
 
-/// One sentence that says what is wrong and what mends it.
+/// A problem or piece of advice, with its fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) level: Level,
@@ -17,13 +17,13 @@ pub(super) struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "&'static str")]
 pub(super) enum Level {
-    /// Something does not work, or will soon not.
+    /// Something is broken or is about to break.
     Problem,
-    /// It works, and may be meant as it is.
+    /// It works and may be intentional.
     Advice,
 }
 
-/// What is looked at.
+/// The area that a finding belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "&'static str")]
 pub(super) enum Check {
@@ -61,7 +61,7 @@ impl Finding {
 }
 
 impl Report {
-    /// Takes what a check has found, or why it could not be made.
+    /// Records a check's finding, or the reason why it was skipped.
     pub(super) fn add(&mut self, check: Check, looked: Result<Option<Finding>, String>) {
         match looked {
             Ok(found) => self.findings.extend(found),
@@ -119,7 +119,7 @@ impl From<Check> for &'static str {
     }
 }
 
-/// Some of many names, and how many more there are.
+/// Lists the first few names and counts the rest.
 pub(super) fn some(names: &[String]) -> String {
     const SHOWN_MAX: usize = 3;
     let shown = names.iter().take(SHOWN_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");

@@ -1,5 +1,4 @@
-//! Groups of consumers that stand still or fall behind. Both show only in two looks. And share groups that lose
-//! their dead letters.
+//! Checks for stalled or lagging consumer groups, using two lag samples, and for share groups with an unusable DLQ.
 
 use std::time::Duration;
 
@@ -12,10 +11,10 @@ use broker_client::cluster::{Cluster, ClusterError};
 
 use super::finding::{Check, Finding};
 
-/// Between the two looks: consumers commit every 5 s unless they are told otherwise.
+/// Longer than the default `auto.commit.interval.ms` of 5 s.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(6);
 
-/// Who has more to read, and does not catch up, is far behind.
+/// A larger lag that is not shrinking is a problem.
 const BEHIND_MAX: i64 = 10_000;
 
 /// The state of a group that has offsets and no members.
@@ -42,7 +41,7 @@ pub(super) async fn look(cluster: &Cluster) -> Result<Vec<Finding>, ClusterError
     Ok(found)
 }
 
-/// A share group that names a dead-letter topic which takes none.
+/// Reports a share group whose DLQ topic cannot accept records.
 async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
     let resource = Resource::Group(group.to_owned());
     let topic = configs::value(cluster, &resource, "errors.deadletterqueue.topic.name").await;
@@ -54,7 +53,7 @@ async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
     ))
 }
 
-/// A group that nobody is in.
+/// Reports a group that has lag but no members.
 fn left(group: &GroupLag) -> Finding {
     let (name, lag) = (&group.group, group.lag.unwrap_or_default());
     let message = format!(
@@ -64,7 +63,7 @@ fn left(group: &GroupLag) -> Finding {
     Finding::advice(Check::Groups, message)
 }
 
-/// A group with members, at two moments.
+/// Compares two lag samples of an active group.
 fn judge(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
     let (name, seconds) = (&after.group, BETWEEN_LOOKS.as_secs());
     let (lag_before, lag) = (before.lag?, after.lag?);
@@ -90,7 +89,7 @@ fn judge(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
     })
 }
 
-/// How far a group has come, over all partitions.
+/// Sums the committed offsets of all partitions.
 fn read(group: &GroupLag) -> i64 {
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.filter_map(|one| one.committed_offset).sum()
@@ -123,9 +122,9 @@ mod tests {
             let found = judge(&group(before.0, before.1), &group(after.0, after.1));
             found.map(|one| one.level)
         };
-        // It has nothing to read.
+        // There is no lag.
         assert_eq!(level((5, 5), (5, 5)), None);
-        // It reads as much as comes.
+        // The group keeps up or catches up.
         assert_eq!(level((5, 9), (9, 13)), None);
         assert_eq!(level((0, 90_000), (50_000, 90_000)), None);
         assert_eq!(level((5, 9), (5, 9)), Some(Advice));

@@ -1,20 +1,20 @@
-//! What only the machine of a node knows: its descriptors, and whether it is swapped out.
+//! Checks a local node's file descriptors and swap usage.
 
 use std::fs;
 use std::path::Path;
 
 use super::finding::{Check, Finding};
 
-/// Beyond three quarters a node refuses connections, to keep the rest for files.
+/// Below 75 %, where a node starts rejecting connections to keep descriptors for files.
 const DESCRIPTORS_PERCENT_MAX: u64 = 60;
 
-/// Each partition and each connection takes some.
+/// Every partition and connection needs descriptors.
 const DESCRIPTORS_MIN: u64 = 4096;
 
-/// A little is swapped out of every process that has rested for long.
+/// Any process that has been idle for long has some memory swapped out.
 const SWAPPED_KB_MAX: u64 = 16 << 10;
 
-/// What a process says of itself in `/proc`. None: it does not, or not to us.
+/// A process's resource usage from `/proc`. A field is `None` if it is unreadable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Process {
     descriptors: Option<u64>,

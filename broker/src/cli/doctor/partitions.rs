@@ -1,4 +1,4 @@
-//! Whether every partition is served, with as many replicas as it should have, and whether the controllers are there.
+//! Checks for offline brokers and controllers, and for offline or under-replicated partitions.
 
 use super::finding::{Check, Finding, some};
 use crate::cli::cluster::view::{ClusterView, PartitionView};
@@ -55,7 +55,7 @@ const TOO_FEW: &str = "fewer in-sync replicas than min.insync.replicas, so acks=
 const NOT_IN_SYNC: &str = "under-replicated, so fewer broker failures are tolerated; barnabas cluster status shows the \
      out-of-sync replicas and their lag";
 
-/// The worst that is true of a partition.
+/// Returns a partition's worst problem.
 fn wrong(view: &ClusterView, partition: &PartitionView) -> Option<&'static str> {
     let is_running = |id: &i32| view.broker(*id).is_some_and(|broker| !broker.is_fenced);
     if partition.leader.is_none() {

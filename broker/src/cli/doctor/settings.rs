@@ -1,4 +1,4 @@
-//! The file of a node: what a start would refuse, what has no effect, and certificates that let nobody in.
+//! Checks a node's config file for errors, ineffective configs and unusable certificates.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use super::finding::{Check, Finding};
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     pub(super) findings: Vec<Finding>,
-    /// Where the node keeps its data, if the file says it in a way that works.
+    /// The node's log directories. Empty if the config is invalid.
     pub(super) log_dirs: Vec<PathBuf>,
 }
 
@@ -23,7 +23,7 @@ pub(super) fn look(file: PathBuf, environment: Vec<(String, String)>) -> Judged 
         judgement.errors.iter().map(|one| Finding::problem(Check::Settings, one.to_string()));
     let warnings = judgement.warnings.into_iter().map(|one| Finding::advice(Check::Settings, one));
     let mut findings: Vec<Finding> = errors.chain(warnings).collect();
-    // One that is refused has been told of already.
+    // The errors of an invalid config are already in `findings`.
     let Ok(loaded) = BrokerConfig::load(&sources) else {
         return Judged { findings, ..Judged::default() };
     };

@@ -1,4 +1,4 @@
-//! `barnabas group delete`.
+//! `barnabas group delete`: deletes inactive groups.
 
 use broker_client::admin::groups;
 use broker_client::admin::groups::GroupLag;
@@ -11,7 +11,7 @@ use crate::cli::session::{ClusterArgs, OutputArgs};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DeleteArgs {
-    /// The groups.
+    /// The groups to delete.
     #[arg(value_name = "GROUP", required = true)]
     groups: Vec<String>,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub(in crate::cli) struct DeleteArgs {
 }
 
 impl DeleteArgs {
-    /// Nothing is deleted if one of them has members or is not there.
+    /// Deletes nothing if any group has members or does not exist.
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
             for group in &self.groups {

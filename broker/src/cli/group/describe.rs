@@ -1,4 +1,4 @@
-//! `barnabas group describe`.
+//! `barnabas group describe`: shows a group's members, assignments and lag.
 
 use std::fmt::Write as _;
 
@@ -18,6 +18,7 @@ use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DescribeArgs {
+    /// The group to describe.
     group: String,
     #[command(flatten)]
     output: OutputArgs,
@@ -25,21 +26,21 @@ pub(in crate::cli) struct DescribeArgs {
     cluster: ClusterArgs,
 }
 
-/// Everything about a group.
+/// A group's description and lag.
 #[derive(Debug, Serialize)]
 struct Described {
     #[serde(flatten)]
     group: GroupDescription,
     lag: Option<i64>,
     topics: Vec<groups::TopicLag>,
-    /// Of a share group: where it begins in a topic that is new to it.
+    /// For a share group, where it starts in a newly subscribed topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_offset_reset: Option<String>,
 }
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 
-/// `None`: it is no share group, or its settings are not for who asks.
+/// Returns `None` if this is not a share group or the user may not describe its configs.
 async fn auto_offset_reset(cluster: &Cluster, group: &GroupDescription) -> Option<String> {
     if group.kind != Some(GroupKind::Share) {
         return None;

@@ -1,4 +1,4 @@
-//! `barnabas group lag`: one number for each group and each topic.
+//! `barnabas group lag`: shows the lag per group and topic.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use crate::cli::output::complain;
 use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
 use crate::cli::table::{heading, table};
 
-/// Between two looks of `--watch`.
+/// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct LagArgs {
-    /// The groups [default: all].
+    /// The groups to show [default: all].
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
-    /// Show it anew every second.
+    /// Refresh every second.
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
@@ -38,7 +38,8 @@ impl LagArgs {
                 let (there, missing): (Vec<_>, Vec<_>) =
                     lag.into_iter().partition(GroupLag::is_there);
                 self.output.show(&there)?;
-                // Neither who has mistyped a name nor who watches for too much must believe that all is read.
+                // Fail for unknown groups and leaderless partitions, so that monitoring does not mistake them for no
+                // lag.
                 let missing = missing.iter().map(|one| Err(no_such_group(&one.group)));
                 let unserved = there.iter().filter_map(|one| Some(Err(not_served(one)?)));
                 return settle(missing.chain(unserved).collect::<Vec<Result<(), _>>>()).1;
@@ -52,7 +53,7 @@ impl LagArgs {
                         self.output.show_anew(&lag)?;
                         said.clear();
                     }
-                    // Who watches wants to see how it goes on.
+                    // Keep watching through transient errors.
                     Err(error) if error.is_for_a_moment() => {
                         let why = error.to_string();
                         if why != said {
@@ -76,7 +77,7 @@ impl LagArgs {
     }
 }
 
-/// Why more may be left than is shown.
+/// Returns a failure if leaderless partitions make the group's lag incomplete.
 fn not_served(group: &GroupLag) -> Option<Failure> {
     let partition = group.unserved().next()?;
     let others = match group.unserved().count() - 1 {
@@ -108,13 +109,13 @@ impl Shown for Vec<GroupLag> {
     }
 }
 
-/// `205+` where it leaves something out.
+/// Formats a sum, with a suffix as in `205+` if it omits partitions.
 pub(super) fn at_least(sum: Option<i64>, mut left_out: impl Iterator) -> String {
     let more = if sum.is_some() && left_out.next().is_some() { "+" } else { "" };
     number(sum) + more
 }
 
-/// A number, if it is known.
+/// Formats a number, or `-` if it is unknown.
 pub(super) fn number(value: Option<i64>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }

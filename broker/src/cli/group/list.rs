@@ -1,4 +1,4 @@
-//! `barnabas group list`.
+//! `barnabas group list`: lists all groups.
 
 use broker_client::admin::groups;
 use broker_client::admin::groups::GroupListing;

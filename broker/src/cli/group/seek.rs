@@ -1,4 +1,4 @@
-//! `barnabas group seek`.
+//! `barnabas group seek`: resets the offsets of an inactive group.
 
 use broker_client::admin::groups;
 use broker_client::admin::offsets;
@@ -20,14 +20,14 @@ use crate::cli::zone::{ZoneArgs, now_ms};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SeekArgs {
-    /// The group. It need not be there: a consumer group that begins later goes on here. Where a new share group
-    /// begins its share.auto.offset.reset says.
+    /// The group, which does not have to exist yet. A new consumer group starts at these offsets, while a new share
+    /// group starts according to share.auto.offset.reset.
     group: String,
-    /// Where to go on: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N
-    /// records from where it is.
+    /// New position: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N records relative
+    /// to the committed offset.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: String,
-    /// Only this topic, or these partitions of it. May be repeated [default: all that it has read].
+    /// Only reset this topic or these partitions. May be repeated [default: all with committed offsets].
     #[arg(long, value_name = "TOPIC[:N,N]")]
     topic: Vec<Chosen>,
     #[command(flatten)]
@@ -40,7 +40,7 @@ pub(in crate::cli) struct SeekArgs {
     cluster: ClusterArgs,
 }
 
-/// Where a group goes on in a partition.
+/// A planned offset reset for one partition.
 #[derive(Debug, Serialize)]
 struct Move {
     topic: String,

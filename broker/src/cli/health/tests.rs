@@ -1,4 +1,4 @@
-//! Nodes that say what a test wants them to.
+//! Tests health checks against scripted nodes.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -16,7 +16,7 @@ fn check(question: Question, address: &str) -> HealthArgs {
     HealthArgs { ready, bootstrap: Some(address.to_owned()), timeout: 10_000 }
 }
 
-/// Answers the requests of one connection with these bytes, one after the other.
+/// Starts a node that replies to the requests of one connection with these bytes, in order.
 fn node(question: Question, answers: Vec<Bytes>) -> (HealthArgs, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -67,7 +67,7 @@ fn nobody_there_is_not_alive() {
     assert!(check(Question::Alive, "nonsense").run().is_err());
 }
 
-/// Asks node 2 of a cluster whether it is ready.
+/// Checks the readiness of node 2.
 fn ready(controller_id: i32, unfenced: &[i32]) -> Result<(), Unhealthy> {
     let broker = |id: &i32| DescribeClusterBroker { broker_id: *id, ..Default::default() };
     let brokers = unfenced.iter().map(broker).collect();

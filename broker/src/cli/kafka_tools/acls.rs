@@ -1,4 +1,4 @@
-//! `kafka-acls`.
+//! Emulates `kafka-acls`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use super::{Options, say};
 use crate::cli::acl::entries::{Entries, Resources, entry, pattern};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for access control, under its own name.
+/// Manage ACLs (compatible with kafka-acls.sh).
 #[derive(Debug, Parser)]
 #[command(group = ArgGroup::new("action").required(true).args(["add", "remove", "list"]))]
 pub(super) struct Acls {
@@ -30,10 +30,10 @@ pub(super) struct Acls {
     resources: Resources,
     #[command(flatten)]
     entries: Entries,
-    /// With --list: only what is said of them.
+    /// With --list, only list ACLs for this principal.
     #[arg(long, requires = "list", value_name = "User:NAME")]
     principal: Vec<String>,
-    /// Remove without asking.
+    /// Remove ACLs without prompting.
     #[arg(long)]
     force: bool,
 }
@@ -102,7 +102,7 @@ impl Acls {
     }
 }
 
-/// Entries below the resource that they are about; those of one are together.
+/// Formats ACLs grouped by resource. Those of one resource must be adjacent.
 fn by_resource(title: &str, first: &str, acls: &[AclBinding]) -> String {
     let mut text = String::new();
     let mut last = None;
@@ -137,6 +137,6 @@ async fn add(cluster: &Cluster, asked: &BTreeSet<AclBinding>) -> Result<String, 
     if !new.is_empty() {
         acls::add(cluster, &new).await?;
     }
-    // The blanks are Kafka's.
+    // The extra spaces match Kafka's output.
     Ok(text + &by_resource("Adding ACLs for resource", " \n ", &new))
 }

@@ -1,4 +1,4 @@
-//! `kafka-broker-api-versions`, which health checks call for its exit code.
+//! Emulates `kafka-broker-api-versions`, whose exit code is a common health check.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,14 +14,14 @@ use super::nodes::Nodes;
 use super::{Options, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for the versions that brokers speak, under its own name.
+/// List the API versions that brokers support (compatible with kafka-broker-api-versions.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ApiVersions {
     #[command(flatten)]
     nodes: Nodes,
 }
 
-/// How long a broker is looked for: who asks in a circle whether it is there wants to hear no soon.
+/// A short timeout, because health checks poll this tool and need a fast failure.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl Options for ApiVersions {
@@ -31,7 +31,7 @@ impl Options for ApiVersions {
 }
 
 async fn all(cluster: &Cluster) -> Result<String, ClusterError> {
-    /// In which nobody asks for brokers that are fenced.
+    /// The last version without fenced brokers.
     const VERSION: i16 = 1;
     let request = describe_cluster::Request { endpoint_type: 1, ..Default::default() };
     let answer = cluster.persist(|| cluster.ask_up_to(VERSION, To::Any, &request)).await?;
@@ -54,7 +54,7 @@ async fn all(cluster: &Cluster) -> Result<String, ClusterError> {
 
 async fn versions(cluster: &Cluster, broker: i32) -> Result<Vec<ApiVersion>, ClusterError> {
     let request = api_versions::Request::default();
-    // The version that says everything there is to say here, and that everybody knows.
+    // Version 0 has all the fields needed here, and every broker supports it.
     let answer = cluster.ask_up_to(0, To::Broker(broker), &request).await?;
     check(answer.error_code, None)?;
     Ok(answer.api_keys)

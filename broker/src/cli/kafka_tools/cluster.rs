@@ -1,4 +1,4 @@
-//! `kafka-cluster`.
+//! Emulates `kafka-cluster`.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use super::nodes::{Bootstrap, Properties};
 use super::{Options, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for clusters, under its own name.
+/// Show the cluster ID (compatible with kafka-cluster.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ClusterTool {
     #[command(subcommand)]
@@ -17,7 +17,7 @@ pub(super) struct ClusterTool {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Tell the cluster's id.
+    /// Print the cluster ID.
     ClusterId(Asked),
 }
 
@@ -25,7 +25,7 @@ enum Action {
 struct Asked {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Properties of a client.
+    /// Client properties file.
     #[arg(short, long, alias = "command-config", value_name = "FILE")]
     config: Option<PathBuf>,
 }

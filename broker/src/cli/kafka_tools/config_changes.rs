@@ -1,4 +1,4 @@
-//! What `kafka-configs --alter` is to change, and what it says afterwards.
+//! Parses the changes for `kafka-configs --alter` and formats its confirmation.
 
 use std::path::Path;
 
@@ -39,7 +39,7 @@ impl Changes {
     }
 }
 
-/// `key=value,key=[value,value]`: commas in brackets separate nothing.
+/// Parses `key=value,key=[value,value]`. Commas inside brackets are part of the value.
 fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut depth = 0_i32;
     let parts = text.split(|c| {
@@ -54,7 +54,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
         Some((key, value)) => {
             Ok((key.trim().to_owned(), java_text::trim(&value.replace(['[', ']'], "")).to_owned()))
         }
-        // It may be half a password.
+        // Do not print the text, because it may be part of a password.
         None => Err("invalid --add-config; expected KEY=VALUE,KEY=[VALUE,VALUE]".to_owned()),
     };
     parts.map(pair).collect()

@@ -1,5 +1,4 @@
-//! `kafka-configs`: configs of topics, brokers and groups; what is set for users, clients and addresses is in
-//! [`super::quotas`].
+//! Emulates `kafka-configs` for topics, brokers and groups. Users, clients and IPs are in [`super::quotas`].
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -17,7 +16,7 @@ use super::nodes::Nodes;
 use super::{Options, plain, quotas, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for configs, under its own name.
+/// Describe and alter configs (compatible with kafka-configs.sh).
 #[derive(Debug, Parser)]
 #[command(group = ArgGroup::new("action").required(true).args(["alter", "describe"]))]
 pub(super) struct Configs {
@@ -27,13 +26,13 @@ pub(super) struct Configs {
     alter: bool,
     #[arg(long)]
     describe: bool,
-    /// What nobody has set too.
+    /// Also show configs that have their default value.
     #[arg(long)]
     all: bool,
     /// topics, brokers, groups, users, clients or ips.
     #[arg(long)]
     entity_type: Vec<String>,
-    /// Empty: what holds for all that have nothing of their own.
+    /// The entity name; empty selects the default entity.
     #[arg(long)]
     entity_name: Vec<String>,
     /// `KEY=VALUE,KEY=[VALUE,VALUE]`
@@ -43,12 +42,12 @@ pub(super) struct Configs {
     add_config_file: Option<std::path::PathBuf>,
     #[arg(long, value_name = "KEYS", value_delimiter = ',')]
     delete_config: Vec<String>,
-    /// Nobody is asked anyway.
+    /// Ignored, because there is no prompt.
     #[arg(long)]
     force: bool,
 }
 
-/// What has configs, as the tool names it.
+/// A value of `--entity-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntityType {
     Topic,
@@ -59,7 +58,7 @@ pub(super) enum EntityType {
     Ip,
 }
 
-/// The short ways to name something, and what they stand for.
+/// The shorthand options and the entity types that they select.
 const SHORT: &[(&str, &str)] = &[
     ("--topic", "topics"),
     ("--client", "clients"),
@@ -93,7 +92,7 @@ impl EntityType {
         })
     }
 
-    /// One of them.
+    /// Returns the singular name of the type.
     pub(super) fn noun(self) -> &'static str {
         match self {
             Self::Topic => "topic",
@@ -118,7 +117,7 @@ impl EntityType {
 }
 
 impl Options for Configs {
-    /// Says everything by `--entity-type` and `--entity-name`: names and defaults belong to the types in their order.
+    /// Expands shorthands and defaults to `--entity-type` and `--entity-name`, which are paired by their order.
     fn prepare(arguments: Vec<OsString>) -> Vec<OsString> {
         let mut prepared: Vec<OsString> = Vec::new();
         let mut rest = arguments.into_iter();
@@ -229,8 +228,8 @@ impl Configs {
     }
 }
 
-/// Whether there is no such topic or broker, which is no error to Kafka's tool. Groups may have configs before they are
-/// there.
+/// Returns whether a topic or broker does not exist, which Kafka's tool does not treat as an error. A group can have
+/// configs before it exists.
 async fn is_missing(cluster: &Cluster, kind: EntityType, name: &str) -> Result<bool, ClusterError> {
     Ok(match kind {
         EntityType::Topic | EntityType::Broker => {
@@ -240,7 +239,7 @@ async fn is_missing(cluster: &Cluster, kind: EntityType, name: &str) -> Result<b
     })
 }
 
-/// All that have configs. Brokers have in common what is listed under no name.
+/// Lists all entities of a type. The empty name stands for the cluster-wide broker defaults.
 async fn all_of(cluster: &Cluster, kind: EntityType) -> Result<Vec<String>, ClusterError> {
     Ok(match kind {
         EntityType::Broker => {
@@ -254,7 +253,7 @@ async fn all_of(cluster: &Cluster, kind: EntityType) -> Result<Vec<String>, Clus
     })
 }
 
-/// The configs of resources of one type, with where they come from.
+/// Describes the configs of resources of one type, including synonyms.
 pub(super) async fn described(
     cluster: &Cluster,
     to: To<'_>,
@@ -296,7 +295,7 @@ fn write_config(text: &mut String, config: &DescribeConfigsResourceResult) {
     );
 }
 
-/// Kafka's word for where a value comes from.
+/// Returns Kafka's name for a config source.
 fn source(code: i8) -> &'static str {
     match code {
         1 => "DYNAMIC_TOPIC_CONFIG",

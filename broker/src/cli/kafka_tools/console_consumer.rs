@@ -1,4 +1,4 @@
-//! `kafka-console-consumer`. Without `--group` it asks for no group, so the right to read the topic is enough.
+//! Emulates `kafka-console-consumer`. Without `--group` it uses no group, so Read on the topic is sufficient.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use crate::cli::consume::reading::Until;
 use crate::cli::consume::{Range, Reader};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool that shows the records of a topic, under its own name.
+/// Consume records from a topic (compatible with kafka-console-consumer.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ConsoleConsumer {
     #[command(flatten)]
@@ -36,15 +36,15 @@ pub(super) struct ConsoleConsumer {
     offset: Option<Place>,
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// End after so many records; -1 is never.
+    /// Exit after this many records; -1 means no limit.
     #[arg(long, allow_negative_numbers = true, value_name = "N")]
     max_messages: Option<i64>,
-    /// End when nothing has come for so long; -1 is never.
+    /// Exit if no record arrives for this long; -1 means no timeout.
     #[arg(long, allow_negative_numbers = true, value_name = "MS")]
     timeout_ms: Option<i64>,
     #[arg(long)]
     group: Option<String>,
-    /// What is written of records: print.key, print.headers, key.separator ...
+    /// A formatter property, such as print.key, print.headers or key.separator.
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE")]
     property: Vec<String>,
     #[arg(long, value_name = "FILE")]
@@ -53,7 +53,7 @@ pub(super) struct ConsoleConsumer {
     key_deserializer: Option<String>,
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
-    /// Properties of a client.
+    /// Client properties file.
     #[arg(long = "consumer.config", alias = "command-config", value_name = "FILE")]
     consumer_config: Option<PathBuf>,
     #[arg(long, alias = "command-property", value_name = "KEY=VALUE")]
@@ -96,7 +96,7 @@ impl Options for ConsoleConsumer {
             return tell_count(0);
         }
         self.bootstrap.run(&properties, async |cluster| {
-            // Whoever asks for a topic makes it, where the cluster does that.
+            // Like Kafka's consumer, create the topic if the cluster allows auto-creation.
             Topic::find_or_create(&cluster, &self.topic).await?;
             if formatter.is_true("print.timestamp") {
                 printer.name_times(time_type(&cluster, &self.topic).await);
@@ -116,7 +116,7 @@ impl Options for ConsoleConsumer {
     }
 }
 
-/// Scripts look for it.
+/// Prints Kafka's final line, which scripts depend on.
 fn tell_count(count: u64) -> Result<(), Failure> {
     Ok(writeln!(io::stderr(), "Processed a total of {count} messages")?)
 }
@@ -177,7 +177,7 @@ impl ConsoleConsumer {
     }
 }
 
-/// Whose time the records of a topic have: their producer's, if nobody says otherwise.
+/// Returns the topic's timestamp type, which defaults to `CreateTime`.
 async fn time_type(cluster: &Cluster, topic: &str) -> &'static str {
     let configs = configs::describe(cluster, &Resource::Topic(topic.to_owned())).await;
     let is_the_brokers = configs.into_iter().flatten().any(|config| {

@@ -1,5 +1,5 @@
-//! `kafka-console-producer`: a record for each line of stdin. It is idempotent, and all in-sync replicas have to have a
-//! record unless something else is asked for.
+//! Emulates `kafka-console-producer`: produces one record per line of stdin, idempotently and with `acks=all` by
+//! default.
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
@@ -16,19 +16,19 @@ use crate::cli::failure::Failure;
 use crate::cli::produce::input::Input;
 use crate::cli::zone::now_ms;
 
-/// Kafka's tool that writes lines to a topic, under its own name.
+/// Produce lines from stdin to a topic (compatible with kafka-console-producer.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ConsoleProducer {
     #[command(flatten)]
     bootstrap: Bootstrap,
     #[arg(long)]
     topic: String,
-    /// How lines are read: parse.key, key.separator, parse.headers, null.marker ...
+    /// A reader property, such as parse.key, key.separator, parse.headers or null.marker.
     #[arg(long, alias = "reader-property", value_name = "KEY=VALUE")]
     property: Vec<String>,
     #[arg(long, value_name = "FILE")]
     reader_config: Option<PathBuf>,
-    /// Properties of a client.
+    /// Client properties file.
     #[arg(long = "producer.config", alias = "command-config", value_name = "FILE")]
     producer_config: Option<PathBuf>,
     #[arg(long, alias = "command-property", value_name = "KEY=VALUE")]
@@ -39,13 +39,13 @@ pub(super) struct ConsoleProducer {
     /// all, -1, 1 or 0.
     #[arg(long, value_name = "ACKS", allow_hyphen_values = true)]
     request_required_acks: Option<String>,
-    /// Lines leave at once in any case, together if they come faster than that.
+    /// Ignored: lines are sent immediately, and batched only if they arrive faster than they can be sent.
     #[arg(long)]
     sync: bool,
-    /// As with --sync.
+    /// Ignored, like --sync.
     #[arg(long, value_name = "N")]
     batch_size: Option<u64>,
-    /// As with --sync.
+    /// Ignored, like --sync.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
 }
@@ -76,7 +76,7 @@ impl ConsoleProducer {
         let acks = self.request_required_acks.as_deref().or(properties.get("acks"));
         let acks = match acks.unwrap_or("all") {
             "all" | "-1" => Acks::All,
-            // Who does not want to wait at all hears of it when the leader has it.
+            // Treat acks=0 as acks=1, so that errors are still reported.
             "1" | "0" => Acks::Leader,
             other => {
                 return Err(Failure::new(format!(
@@ -95,8 +95,7 @@ impl ConsoleProducer {
     ) -> Result<(), Failure> {
         let mut producer = Producer::open(cluster, &self.topic, config).await?;
         let sent = send_all(&mut producer, form).await;
-        // What came before a line that cannot be read is written all the same, and so is what goes to other partitions
-        // than the one that cannot be written to.
+        // Flush even after an error, so that earlier lines and other partitions are still written.
         let finished = producer.finish().await;
         sent?;
         finished?;

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets`.
+//! Emulates `kafka-get-offsets`.
 
 use broker_client::admin::offsets::{At, find};
 use broker_client::admin::topics;
@@ -11,20 +11,20 @@ use super::topics::include_list;
 use super::{Options, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for offsets, under its own name.
+/// Print the offsets of partitions (compatible with kafka-get-offsets.sh).
 #[derive(Debug, Parser)]
 pub(super) struct GetOffsets {
     #[command(flatten)]
     nodes: Nodes,
-    /// A regular expression.
+    /// A regular expression for the topic names.
     #[arg(long)]
     topic: Option<String>,
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// TOPIC:NUMBER, TOPIC:FROM-TO (without the last one) or TOPIC alone, with commas between them.
+    /// A comma-separated list of TOPIC, TOPIC:NUMBER or TOPIC:FROM-TO, where TO is exclusive.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
     topic_partitions: Vec<String>,
-    /// latest (-1), earliest (-2), or ms since 1970.
+    /// latest (-1), earliest (-2), or a timestamp in ms since the Unix epoch.
     #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = at)]
     time: At,
     #[arg(long)]
@@ -45,10 +45,10 @@ fn at(text: &str) -> Result<At, String> {
     }
 }
 
-/// Partitions of some topics.
+/// Selects a range of partitions in the matching topics.
 struct Rule {
     topic: Pattern,
-    /// Without the last one.
+    /// `from` is inclusive and `to` is exclusive.
     from: i32,
     to: i32,
 }
@@ -112,7 +112,7 @@ impl Options for GetOffsets {
             }
             let offsets = find(&cluster, &partitions, self.time).await?;
             let mut lines: Vec<_> = offsets.into_iter().collect();
-            // By name, so that 10 comes before 2, as there.
+            // Sort as strings like Kafka, so that 10 comes before 2.
             lines.sort_by_cached_key(|(partition, _)| partition.to_string());
             let line = |(one, offset): (TopicPartition, i64)| {
                 format!("{}:{}:{offset}\n", one.topic, one.partition)

@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups --reset-offsets`.
+//! Emulates `kafka-consumer-groups --reset-offsets`.
 
 use broker_client::admin::offsets::{At, Offsets, find};
 use broker_client::admin::{groups, topics};
@@ -13,7 +13,7 @@ use storage::TopicPartition;
 use super::group_tables;
 use crate::cli::zone::now_ms;
 
-/// Where to.
+/// The position to reset to.
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(super) struct Target {
@@ -21,18 +21,18 @@ pub(super) struct Target {
     to_earliest: bool,
     #[arg(long)]
     to_latest: bool,
-    /// Where the group is, or the end.
+    /// Keep the committed offset, or use the end if there is none.
     #[arg(long)]
     to_current: bool,
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<i64>,
-    /// From where the group is.
+    /// Shift the committed offset by this amount.
     #[arg(long, value_name = "OFFSETS", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// YYYY-MM-DDTHH:mm:SS.sss, in UTC if it names no other zone.
+    /// YYYY-MM-DDTHH:mm:SS.sss, in UTC unless an offset is given.
     #[arg(long, value_name = "TIME", value_parser = time)]
     to_datetime: Option<i64>,
-    /// So long ago: PnDTnHnMnS.
+    /// Reset to this long ago, as PnDTnHnMnS.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     by_duration: Option<i64>,
 }
@@ -46,7 +46,7 @@ fn time(text: &str) -> Result<i64, String> {
         .map_err(|_| "expected a time such as 2026-12-17T10:00:00.000".to_owned())
 }
 
-/// In ms.
+/// Parses an ISO 8601 duration into milliseconds.
 fn duration(text: &str) -> Result<i64, String> {
     let span = text.parse::<Span>();
     let duration = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
@@ -56,7 +56,7 @@ fn duration(text: &str) -> Result<i64, String> {
         .ok_or_else(|| "expected a duration such as PT1H30M".to_owned())
 }
 
-/// Has groups go on somewhere else, if `execute` says so, and tells where.
+/// Computes the new offsets, commits them if `execute` is set, and returns the tool's output.
 pub(super) async fn reset(
     cluster: &Cluster,
     names: &[String],
@@ -93,7 +93,7 @@ pub(super) async fn reset(
     Ok(text + &group_tables::new_offsets(rows))
 }
 
-/// `TOPIC`, or `TOPIC:0,1`.
+/// Resolves arguments of the form `TOPIC` or `TOPIC:0,1`.
 async fn partitions(
     cluster: &Cluster,
     topics: &[String],

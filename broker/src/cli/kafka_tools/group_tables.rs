@@ -1,4 +1,4 @@
-//! What `kafka-consumer-groups` prints of groups, to the blank.
+//! Formats the tables of `kafka-consumer-groups`, matching its whitespace exactly.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,10 +7,10 @@ use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, Mem
 
 use crate::cli::output::complain;
 
-/// The least width of columns that grow with what is in them.
+/// The minimum width of variable-width columns.
 const COLUMN_MIN: usize = 15;
 
-/// Lines, each after the end of the one before, as the tool prints them.
+/// Formats rows like the tool, which prints a newline before each row.
 fn table<const N: usize>(rows: &[[String; N]], widths: [usize; N]) -> String {
     let mut text = String::new();
     for row in rows {
@@ -27,7 +27,7 @@ fn table<const N: usize>(rows: &[[String; N]], widths: [usize; N]) -> String {
     text
 }
 
-/// The width of a column that has to hold all its cells.
+/// Returns the width that fits all cells of a column.
 fn width<const N: usize>(rows: &[[String; N]], column: usize) -> usize {
     let cells = rows.iter().filter_map(|row| row.get(column));
     cells.map(|cell| cell.chars().count()).max().unwrap_or(0).max(COLUMN_MIN)
@@ -46,11 +46,11 @@ pub(super) fn list(groups: &[GroupListing], states: Option<&[String]>) -> String
     let mut rows = vec![["GROUP".to_owned(), "STATE".to_owned()]];
     rows.extend(groups.iter().filter(is_wanted).map(|one| [one.group.clone(), state(one)]));
     let widths = [width(&rows, 0) + MORE, 20];
-    // Here the end of a line is behind it.
+    // This table has no leading newline.
     table(&rows, widths).split_off(1)
 }
 
-/// Says on stderr what a group's state means for who looks at it.
+/// Prints the tool's warning for an empty or rebalancing group to stderr.
 pub(super) fn tell_state(group: &GroupDescription) {
     let name = &group.group;
     match &*group.state {
@@ -62,7 +62,7 @@ pub(super) fn tell_state(group: &GroupDescription) {
     }
 }
 
-/// Java writes an address with a slash before it.
+/// Adds the leading slash that Java puts before an address.
 fn host(member: &Member) -> String {
     format!("/{}", member.host)
 }
@@ -93,7 +93,7 @@ pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    // Who reads most comes first, and what nobody reads last.
+    // Members with the most partitions come first, and unassigned partitions last.
     let reads = |id: &str| {
         let member = members.get(id);
         member.map_or(0, |member| member.assigned.values().map(Vec::len).sum::<usize>())
@@ -158,7 +158,7 @@ pub(super) fn state(group: &GroupDescription, coordinator: &str) -> String {
     table(&rows, [width(&rows, 0), width(&rows, 1).max(COORDINATOR_MIN), 20, 20, 0])
 }
 
-/// Where groups go on from now, or would.
+/// Formats the result of `--reset-offsets`.
 pub(super) fn new_offsets(rows: Vec<[String; 4]>) -> String {
     let head = ["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"].map(str::to_owned);
     let rows: Vec<_> = [head].into_iter().chain(rows).collect();

@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups`. As Kafka's tool it ends well even when it has failed, and says why on stdout.
+//! Emulates `kafka-consumer-groups`. Like Kafka's tool, it prints failures to stdout and still exits with 0.
 
 use broker_client::admin::groups;
 use broker_client::cluster::{Cluster, ClusterError, To, check};
@@ -11,7 +11,7 @@ use super::nodes::Nodes;
 use super::{Options, group_tables as tables, plain, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for groups, under its own name.
+/// Manage consumer groups (compatible with kafka-consumer-groups.sh).
 #[derive(Debug, Parser)]
 #[command(group = ArgGroup::new("action").required(true).args(["list", "describe", "reset_offsets", "delete"]))]
 pub(super) struct Groups {
@@ -29,14 +29,14 @@ pub(super) struct Groups {
     group: Vec<String>,
     #[arg(long, conflicts_with = "group")]
     all_groups: bool,
-    /// With --list: only groups in these states.
+    /// With --list, only list groups in these states.
     #[arg(long, num_args = 0..=1, default_missing_value = "", value_delimiter = ',')]
     state: Option<Vec<String>>,
     #[arg(long)]
     members: bool,
     #[arg(long)]
     offsets: bool,
-    /// What to reset: TOPIC or TOPIC:0,1.
+    /// The topic to reset: TOPIC or TOPIC:0,1.
     #[arg(long)]
     topic: Vec<String>,
     #[arg(long, conflicts_with = "topic")]
@@ -47,7 +47,7 @@ pub(super) struct Groups {
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// How long to wait for answers, in ms. They are waited for as long as they may take.
+    /// Accepted for compatibility and ignored.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
 }
@@ -117,9 +117,9 @@ impl Groups {
 
 const NOT_FOUND: &str = "org.apache.kafka.common.errors.GroupIdNotFoundException";
 
-/// Where the coordinator of a group listens, and its id.
+/// Formats the address and ID of a group's coordinator.
 async fn coordinator(cluster: &Cluster, group: &str) -> Result<String, ClusterError> {
-    /// The last version that asks for one.
+    /// The last version that takes a single key.
     const VERSION_OF_ONE_KEY: i16 = 3;
     let request = find_coordinator::Request { key: group.into(), ..Default::default() };
     let ask = || async {
@@ -154,7 +154,7 @@ async fn delete(cluster: &Cluster, names: &[String]) -> String {
     text
 }
 
-/// An error as Kafka's tool names it.
+/// Formats an error as the Java exception that Kafka's tool prints.
 fn exception(error: &ClusterError) -> String {
     match error.code() {
         Some(ErrorCode::GroupIdNotFound) => format!("{NOT_FOUND}: The group id does not exist."),

@@ -1,26 +1,26 @@
-//! Lines as `kafka-console-producer` reads them: a value, and before it perhaps headers and a key.
+//! Parses input lines like `kafka-console-producer`: optional headers, an optional key, and a value.
 
 use protocol_codec::records::Header;
 
 use super::nodes::Properties;
 
-/// What belongs to a line besides its value.
+/// The line format that the reader properties define.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LineForm {
     has_key: bool,
     key_separator: String,
     has_headers: bool,
-    /// Between all headers and what comes after them.
+    /// Separates the headers from the rest of the line.
     headers_delimiter: String,
     headers_separator: String,
     headers_key_separator: String,
-    /// What has no separator is a value, and no error.
+    /// A line without a separator is treated as a value instead of an error.
     ignores_errors: bool,
-    /// Stands for nothing at all.
+    /// The text that stands for null.
     null: Option<String>,
 }
 
-/// A record in a line.
+/// A record parsed from a line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Line<'a> {
     pub(super) key: Option<&'a [u8]>,
@@ -28,7 +28,7 @@ pub(super) struct Line<'a> {
     pub(super) headers: Vec<Header<'a>>,
 }
 
-/// What stands before and behind a separator.
+/// The bytes before and after a separator.
 type Halves<'a> = (&'a [u8], &'a [u8]);
 
 impl LineForm {
@@ -46,8 +46,7 @@ impl LineForm {
         }
     }
 
-    /// # Errors
-    /// What is missing in the line.
+    /// Parses a line. The error names the missing separator.
     pub(super) fn read<'a>(&self, line: &'a [u8]) -> Result<Line<'a>, String> {
         let mut rest = line.strip_suffix(b"\r").unwrap_or(line);
         let mut headers = Vec::new();
@@ -111,7 +110,7 @@ impl LineForm {
     }
 }
 
-/// Cuts at the first separator.
+/// Splits at the first separator.
 fn cut<'a>(text: &'a [u8], separator: &str) -> Option<Halves<'a>> {
     let separator = separator.as_bytes();
     let at = match separator {

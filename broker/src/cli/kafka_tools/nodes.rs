@@ -1,4 +1,4 @@
-//! Whom Kafka's tools ask, and with which properties of a client.
+//! The connection options and client properties that the Kafka tools share.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,25 +14,25 @@ use crate::cli::access::Access;
 use crate::cli::failure::Failure;
 use crate::cli::session::client;
 
-/// For how long Kafka's tools look for a broker, and wait for an answer. Services of compose files that make topics
-/// count on it: they start together with the broker.
+/// How long Kafka's tools wait for a broker and for a response. Compose services that create topics rely on it, because
+/// they start at the same time as the broker.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two attempts to find a broker.
+/// The backoff between connection attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct Nodes {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Properties of a client: security.protocol, sasl.* and ssl.*.
+    /// Client properties file with security.protocol, sasl.* and ssl.*.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Bootstrap {
-    /// Brokers to ask, of which the first that answers counts.
+    /// Brokers to connect to; the first that responds is used.
     #[arg(
         long,
         alias = "broker-list",
@@ -44,7 +44,7 @@ pub(super) struct Bootstrap {
 }
 
 impl Nodes {
-    /// Does some work on the cluster, as soon as there is one.
+    /// Waits for a broker and then runs `work`.
     pub(super) fn run<T>(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
@@ -52,7 +52,7 @@ impl Nodes {
         self.run_within(PATIENCE, work)
     }
 
-    /// The same, if a broker is found within this time.
+    /// Like `run`, with a custom timeout.
     pub(super) fn run_within<T>(
         &self,
         patience: Duration,
@@ -64,7 +64,7 @@ impl Nodes {
 }
 
 impl Bootstrap {
-    /// The same as a client with these properties.
+    /// Waits for a broker and then runs `work` with these client properties.
     pub(super) fn run<T>(
         &self,
         properties: &Properties,
@@ -85,7 +85,7 @@ impl Bootstrap {
             Ok(Seed { address, security: access.clone().security() })
         };
         let seeds = self.bootstrap_server.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
-        // Connections go on while stdin or stdout block.
+        // Use worker threads so that connections stay alive while stdin or stdout blocks.
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         runtime.block_on(async { work(connect(&seeds, patience).await?).await })
@@ -104,7 +104,7 @@ async fn connect(seeds: &[Seed], patience: Duration) -> Result<Cluster, ClusterE
         let is_refused =
             |(_, error): &(_, ClientError)| matches!(error, ClientError::Unreachable { .. });
         if is_there && failures.iter().all(is_refused) {
-            // Whoever listens and does not let somebody in will not change his mind.
+            // The port is open but the handshake fails, so retrying will not help.
             return Err(ClusterError::NobodyAnswers(failures));
         }
         sleep(PAUSE).await;
@@ -121,12 +121,12 @@ async fn is_anybody_there(seeds: &[Seed]) -> bool {
     false
 }
 
-/// What a client's file and command line set.
+/// Client properties from a file and the command line.
 #[derive(Debug, Default)]
 pub(super) struct Properties(Vec<(String, String)>);
 
 impl Properties {
-    /// Those of a file, and then `key=value`s, which win.
+    /// Reads a properties file, followed by `key=value` overrides.
     pub(super) fn read(file: Option<&Path>, more: &[String]) -> Result<Self, Failure> {
         let mut all = match file {
             Some(file) => Access::properties(file).map_err(Failure::new)?,
@@ -143,7 +143,7 @@ impl Properties {
         self.0.iter().rev().find(|(one, _)| one == key).map(|(_, value)| value.trim())
     }
 
-    /// The same as it is, blanks included.
+    /// Like `get`, without trimming whitespace.
     pub(super) fn exact(&self, key: &str) -> Option<&str> {
         self.0.iter().rev().find(|(one, _)| one == key).map(|(_, value)| &**value)
     }

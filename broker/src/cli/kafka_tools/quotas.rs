@@ -1,4 +1,4 @@
-//! What `kafka-configs` sets and shows for users, clients and addresses: quotas, and the passwords of users.
+//! The user, client and IP entities of `kafka-configs`: quotas and SCRAM credentials.
 
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
@@ -13,8 +13,8 @@ use super::config_changes::Changes;
 use super::configs::EntityType;
 use crate::cli::failure::Failure;
 
-/// Who is meant: a user, a client, an address, or a user with one of his clients. Without a name it is all that have
-/// something of their own; an empty name stands for all that have not.
+/// A user, client ID, IP address, or user and client ID. `None` matches all names, and an empty name selects the
+/// default entity.
 pub(super) type Entity = Vec<(EntityType, Option<String>)>;
 
 pub(super) fn entity(types: &[EntityType], names: &[String]) -> Result<Entity, Failure> {
@@ -25,7 +25,7 @@ pub(super) fn entity(types: &[EntityType], names: &[String]) -> Result<Entity, F
     Ok(types.iter().copied().zip(named).collect())
 }
 
-/// The word for it in requests, and in what the tool prints.
+/// Returns an entity type's name in requests and in the tool's output.
 fn words(kind: EntityType) -> (&'static str, &'static str) {
     match kind {
         EntityType::Client => ("client-id", "client-id"),
@@ -59,7 +59,7 @@ async fn alter_quotas(
     let mut all = Vec::new();
     for (key, value) in &changes.set {
         let value = value.parse().map_err(|_| {
-            // Not the value: a mistyped mechanism of SCRAM has a password there.
+            // Do not print the value, which is a password if the key is a misspelled SCRAM mechanism.
             Failure::new(format!("{key} is not a quota, or its value is not a number"))
         })?;
         all.push((key.clone(), Some(value)));
@@ -71,7 +71,7 @@ async fn alter_quotas(
     Ok(quotas::alter(cluster, &entity.iter().map(part).collect(), &all).await?)
 }
 
-/// Nothing is changed if one of them is not understood.
+/// Validates all credentials before changing any.
 async fn alter_passwords(cluster: &Cluster, user: &str, changes: &Changes) -> Result<(), Failure> {
     let set = changes.set.iter().map(|(key, value)| credential(key, value));
     let set = set.collect::<Result<Vec<_>, _>>()?;
@@ -91,7 +91,7 @@ fn mechanism(key: &str) -> Result<ScramMechanism, Failure> {
     ScramMechanism::from_name(key).ok_or_else(other)
 }
 
-/// `iterations=8192,password=secret`, of which the first may be missing.
+/// Parses `iterations=8192,password=secret`. The iteration count is optional.
 fn credential<'a>(
     key: &str,
     value: &'a str,
@@ -124,7 +124,7 @@ pub(super) async fn describe(cluster: &Cluster, entity: &Entity) -> Result<Strin
     for quota in &quotas::find(cluster, &of, true).await? {
         write_quotas(&mut text, quota);
     }
-    // Without a client, and not for those that have nothing of their own, passwords are shown too.
+    // SCRAM credentials are also shown if the entity is just a user, other than the default one.
     if let [(EntityType::User, name)] = &entity[..]
         && name.as_deref() != Some("")
     {
@@ -148,7 +148,7 @@ fn write_quotas(text: &mut String, quota: &Quota) {
     let _ = writeln!(text, "Quota configs for {} are {}", named.join(", "), values.join(", "));
 }
 
-/// A number as Java writes it: `2048.0`, and `1.048576E7` from ten millions on.
+/// Formats a double like Java: `2048.0`, or `1.048576E7` from 10^7 on.
 fn as_java(value: f64) -> String {
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
         return format!("{value:?}");

@@ -1,5 +1,5 @@
-//! `kafka-storage`, for the scripts that format a directory before they start a broker. Barnabas needs none of that;
-//! what such a script wants is a cluster with the id that it names.
+//! Emulates `kafka-storage` for scripts that format directories before starting a broker. Barnabas formats them by
+//! itself, so this only matters for setting the cluster ID.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use storage::{LockedDirs, MetadataHome};
 use super::{Options, say};
 use crate::cli::failure::Failure;
 
-/// Kafka's tool for log directories, under its own name.
+/// Format and inspect log directories (compatible with kafka-storage.sh).
 #[derive(Debug, Parser)]
 pub(super) struct Storage {
     #[command(subcommand)]
@@ -23,11 +23,11 @@ pub(super) struct Storage {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print an id for a new cluster.
+    /// Print a random cluster ID.
     RandomUuid,
-    /// Have the directories of a node belong to a cluster.
+    /// Format a node's log directories with a cluster ID.
     Format(Format),
-    /// Tell what the directories belong to.
+    /// Show the cluster and node IDs of the log directories.
     Info {
         /// The server.properties file of the node.
         #[arg(short, long, value_name = "FILE")]
@@ -42,16 +42,16 @@ struct Format {
     config: PathBuf,
     #[arg(short = 't', long, value_name = "ID")]
     cluster_id: String,
-    /// Leave alone what is formatted already.
+    /// Skip directories that are already formatted.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Goes without saying where the file names no other controllers.
+    /// Ignored: this is the default if the file lists no other controllers.
     #[arg(short, long)]
     standalone: bool,
-    /// Who decides is in the file, or is found by the controllers among themselves.
+    /// Ignored: the voters come from the file or are discovered by the controllers.
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
-    /// The first users are made when the node starts.
+    /// Not supported: use barnabas.add.scram in server.properties.
     #[arg(short = 'S', long, value_name = "USER")]
     add_scram: Vec<String>,
 }
@@ -72,7 +72,7 @@ fn load(file: PathBuf) -> Result<BrokerConfig, Failure> {
     Ok(loaded.map_err(|error| Failure::new(error.to_string()))?.config)
 }
 
-/// The log directories, and the one for the metadata if that is another.
+/// Returns the log directories, plus the metadata directory if it is separate.
 fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
     let of_storage = settings::data_dirs(config);
     let mut all = of_storage.log_dirs;
@@ -114,7 +114,7 @@ impl Format {
             return say("All of the log directories are already formatted.\n");
         }
         let failed = |error: storage::DataDirsError| Failure::new(error.to_string());
-        // Nothing is known of any topic here, so nobody has to look for metadata.
+        // No topics exist yet, so there is no metadata to locate.
         let locked =
             LockedDirs::lock(&settings::data_dirs(&config), MetadataHome::Elsewhere, &RealFs);
         drop(locked.map_err(failed)?.format(Some(self.cluster_id), &RealFs).map_err(failed)?);

@@ -1,4 +1,4 @@
-//! `kafka-topics`.
+//! Emulates `kafka-topics`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ WARNING: Due to limitations in metric names, topics with a period ('.') or under
 issues it is best to use either, but not both.
 ";
 
-/// Kafka's tool for topics, under its own name.
+/// Manage topics (compatible with kafka-topics.sh).
 #[derive(Debug, Parser)]
 #[command(group = ArgGroup::new("action").required(true).args(["create", "alter", "list", "describe", "delete"]))]
 pub(super) struct Topics {
@@ -36,7 +36,7 @@ pub(super) struct Topics {
     describe: bool,
     #[arg(long)]
     delete: bool,
-    /// A name, or a regular expression where topics are there already.
+    /// A topic name or, except with --create, a regular expression.
     #[arg(long)]
     topic: Option<String>,
     #[arg(long)]
@@ -55,7 +55,7 @@ pub(super) struct Topics {
     wanted: Wanted,
 }
 
-/// Why the tool fails, in its own words.
+/// An error of the tool.
 #[derive(Debug)]
 enum Trouble {
     Said(String),
@@ -112,7 +112,7 @@ impl Topics {
         Ok(())
     }
 
-    /// The topics that are there and meant, by name.
+    /// Returns the names of the existing topics that the options select.
     async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, Trouble> {
         let wanted = match &self.topic {
             Some(topic) => Some(include_list(topic).map_err(Trouble::Said)?),
@@ -166,7 +166,7 @@ impl Topics {
     }
 }
 
-/// What Kafka's tools take for topics: regular expressions, with commas between them.
+/// Parses a comma-separated list of regular expressions, as Kafka's tools do.
 pub(super) fn include_list(text: &str) -> Result<Pattern, String> {
     let expression = text.replace(',', "|").replace(' ', "");
     let expression = expression.trim_matches(['\'', '"']);

@@ -1,4 +1,4 @@
-//! What `kafka-topics --describe` prints.
+//! Emulates `kafka-topics --describe`.
 
 use std::fmt::Write as _;
 
@@ -13,17 +13,17 @@ use protocol_codec::messages::describe_topic_partitions::{
 
 use super::configs::described;
 
-/// How many partitions an answer has at most; the next one goes on.
+/// The page size of DescribeTopicPartitions, in partitions.
 const PARTITIONS_MAX: i32 = 2000;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
-/// Where a config comes from that nobody has set.
+/// The config source code of a default value.
 const DEFAULT_CONFIG: i8 = 5;
 
-/// Of which topics and partitions something is told, if not of all.
+/// Filters for the topics and partitions to describe.
 #[derive(Debug, Args)]
 pub(super) struct Wanted {
-    /// Only topics with configs of their own, without their partitions.
+    /// Only show topics with config overrides, without their partitions.
     #[arg(long)]
     topics_with_overrides: bool,
     #[arg(long)]
@@ -84,7 +84,7 @@ async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, Clust
         for topic in answer.topics {
             check(topic.error_code, None)?;
             match topics.last_mut() {
-                // The rest of one that did not fit into the answer before.
+                // This topic continues from the previous page.
                 Some(last) if last.name == topic.name => last.partitions.extend(topic.partitions),
                 _ => topics.push(topic),
             }

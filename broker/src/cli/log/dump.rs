@@ -1,9 +1,8 @@
-//! `barnabas log dump`: what is in a file, line by line.
+//! `barnabas log dump`: prints the contents of log files, with the field names of `kafka-dump-log`.
 //!
-//! Fields are called as `kafka-dump-log` calls them. Every file is read in windows, so its size
-//! does not matter. A segment of a log directory that nobody uses is shown as the next start will find
-//! it: with what `barnabas-journal` writes back, marked as such. Nothing is written. What is damaged is
-//! shown up to the damage; then one sentence says where it is.
+//! Files are streamed, so their size does not matter, and nothing is written. If no broker is using the log directory,
+//! a segment includes the data that recovery will replay from `barnabas-journal`, marked as such. A corrupt file is
+//! printed up to the corruption, followed by its position.
 
 mod ahead;
 mod batches;
@@ -29,21 +28,21 @@ use crate::cli::output::{self, Fields, Format, Value, complain, exit, json_line,
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DumpArgs {
-    /// Files of a log directory or of a partition's.
+    /// Files in a log directory or partition directory.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Shows the records too, with keys, values and headers.
+    /// Also print the records, with keys, values and headers.
     #[arg(short, long, visible_alias = "print-data-log")]
     records: bool,
-    /// Writes one JSON object a line.
+    /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
-    /// What keys and values are [default: by the name of the file's directory].
+    /// How to decode keys and values [default: based on the partition directory's name].
     #[arg(long, value_enum)]
     decoder: Option<Decoder>,
 }
 
-/// What keys and values of records are.
+/// The format of record keys and values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Decoder {
     /// Text or bytes.
@@ -59,11 +58,11 @@ pub(super) enum Decoder {
 }
 
 impl Decoder {
-    /// That of the topic that the file's directory is of.
+    /// Chooses the decoder by the topic of the file's directory.
     fn of(file: &Path) -> Self {
         let folder = file.parent().and_then(Path::file_name).unwrap_or_default();
         let name = folder.to_string_lossy();
-        // A partition that waits for deletion has an id behind its name.
+        // The directory of a partition that is pending deletion has a suffix with an ID.
         let name = name.split_once('.').map_or(&*name, |(name, _)| name);
         match TopicPartition::from_dir_name(name).as_ref().map(|partition| &*partition.topic) {
             Some("__consumer_offsets") => Self::Offsets,
@@ -75,12 +74,12 @@ impl Decoder {
     }
 }
 
-/// Why a file was not shown to its end.
+/// The reason why a file was not dumped completely.
 #[derive(Debug)]
 enum Failed {
     /// The output cannot be written.
     Output(io::Error),
-    /// The file: where, if that is known, and what.
+    /// The file is unreadable or corrupt: the position, if known, and a description.
     File(Option<u64>, String),
 }
 
@@ -96,7 +95,7 @@ impl Failed {
     }
 }
 
-/// Where lines go.
+/// Writes the output lines for one file.
 struct Dump<'a, W> {
     out: W,
     format: Format,
@@ -104,7 +103,7 @@ struct Dump<'a, W> {
 }
 
 impl<W: Write> Dump<'_, W> {
-    /// Writes a line of this kind. The kind is only in JSON: a reader of the text sees it.
+    /// Writes a line. Only the JSON format includes `kind`.
     fn line(&mut self, kind: &str, fields: &Fields<'_>) -> io::Result<()> {
         match self.format {
             Format::Text => writeln!(self.out, "{}", text_line(fields)),
@@ -117,7 +116,7 @@ impl<W: Write> Dump<'_, W> {
         }
     }
 
-    /// A line that belongs to the one before.
+    /// Writes a line that is nested under the previous one.
     fn inner_line(&mut self, kind: &str, fields: &Fields<'_>) -> io::Result<()> {
         if self.format == Format::Text {
             write!(self.out, "| ")?;
@@ -125,7 +124,7 @@ impl<W: Write> Dump<'_, W> {
         self.line(kind, fields)
     }
 
-    /// A line that only people read.
+    /// Writes a line in the text format only.
     fn remark(&mut self, text: &str) -> io::Result<()> {
         match self.format {
             Format::Text => writeln!(self.out, "{text}"),
@@ -139,7 +138,7 @@ impl DumpArgs {
         exit(self.dump(&mut output::stdout()))
     }
 
-    /// Shows all files. Returns whether all are good.
+    /// Dumps all files and returns whether all are intact.
     fn dump(&self, out: &mut impl Write) -> io::Result<bool> {
         let mut all_good = true;
         let mut journals = Journals::default();
@@ -200,13 +199,13 @@ impl DumpArgs {
         }
     }
 
-    /// What shows records, if they are wanted.
+    /// Returns the record decoder, or `None` without `--records`.
     fn decoder(&self, by_name: impl FnOnce() -> Decoder) -> Option<Decoder> {
         self.records.then(|| self.decoder.unwrap_or_else(by_name))
     }
 }
 
-/// Kafka's metadata snapshots have the same names as ours.
+/// Checks the magic bytes, because Kafka's metadata snapshots have the same file names as ours.
 fn is_own_snapshot(file: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(file).and_then(|f| f.take(MAGIC.len() as u64).read_to_end(&mut start));
@@ -217,8 +216,7 @@ fn absolute(file: &Path) -> PathBuf {
     std::path::absolute(file).unwrap_or_else(|_| file.to_owned())
 }
 
-/// What a file holds by its name. Files on their way in or out, and what recovery has cut off, hold
-/// what their name was before.
+/// Detects a file's type by its name, ignoring the suffixes of temporary, deleted and truncated files.
 fn kind_of(name: &str) -> Option<FileKind> {
     let suffixes = [".deleted", ".cleaned", ".swap"];
     let plain = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);

@@ -1,5 +1,5 @@
-//! `barnabas log verify`: shows how far it is, and what was found. Logs are looked at by `storage`,
-//! Barnabas's own metadata by `controller`, as a start would read it.
+//! `barnabas log verify`: shows progress and findings. `storage` verifies the logs, and `controller` verifies the
+//! Barnabas metadata by reading it as startup would.
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
@@ -16,22 +16,22 @@ use storage::inspect::verify::{Damage, Options, Progress, Remedy, Report, log_di
 
 use crate::cli::output::{self, Value, complain, exit, json_line, size};
 
-/// Between two pictures of the progress.
+/// The interval between redraws of the progress bar.
 const PICTURE_INTERVAL: Duration = Duration::from_millis(100);
 const BAR_WIDTH: u64 = 30;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VerifyArgs {
-    /// A log directory, or the directory of one partition.
+    /// A log directory or partition directory.
     dir: PathBuf,
-    /// Writes one JSON object a line: each damage, then the sums.
+    /// Print one JSON object per line: each problem, then a summary.
     #[arg(long)]
     json: bool,
 }
 
 impl VerifyArgs {
     pub(super) fn run(self) -> ExitCode {
-        // `.` and a slash at the end would hide the directory's name.
+        // Canonicalize, because `.` or a trailing slash would hide the directory's name.
         let dir = std::path::absolute(&self.dir).and_then(std::fs::canonicalize);
         let dir = match dir {
             Ok(dir) => dir,
@@ -67,7 +67,7 @@ impl VerifyArgs {
     }
 }
 
-/// Looks at Barnabas's own metadata, if it lies in this directory and nobody is writing to it.
+/// Verifies the Barnabas metadata, if it is in this directory and no broker is using it.
 fn verify_metadata(log_dir: &Path, report: &mut Report) -> Result<(), LookError> {
     let folder = log_dir.join(METADATA_FOLDER);
     if !folder.is_dir() {
@@ -75,7 +75,7 @@ fn verify_metadata(log_dir: &Path, report: &mut Report) -> Result<(), LookError>
     }
     let is_used = || dir_lock::holder(&RealFs, log_dir).unwrap_or_default().is_some();
     let looked = if is_used() { None } else { Some(look(log_dir)) };
-    // A broker may have been started meanwhile.
+    // Check again, because a broker may have started in the meantime.
     let Some(looked) = looked.filter(|_| !is_used()) else {
         let note = "the Barnabas metadata is not verified while the directory is in use";
         report.notes.push(note.to_owned());
@@ -159,7 +159,7 @@ fn json(out: &mut impl Write, report: &Report, used_by: Option<i32>) -> io::Resu
     writeln!(out, "{}", json_line(&fields))
 }
 
-/// The progress on standard error, if that is a terminal.
+/// A progress bar on stderr, shown only on a terminal.
 struct Bar {
     is_shown: bool,
     last: Option<Instant>,
@@ -174,7 +174,7 @@ impl Bar {
         let is_due = self.last.is_none_or(|last| last.elapsed() >= PICTURE_INTERVAL);
         if self.is_shown && is_due {
             self.last = Some(Instant::now());
-            // A progress that cannot be shown is no reason to stop.
+            // Failing to print progress is not a reason to stop.
             let _ = write!(io::stderr(), "\r\x1b[K{}", picture(progress));
         }
     }

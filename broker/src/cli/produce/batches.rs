@@ -1,4 +1,4 @@
-//! How batches are written: what producers of Kafka call compression.type and acks.
+//! The producer options that correspond to `compression.type` and `acks`.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use protocol_codec::records::Compression;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(in crate::cli) struct BatchArgs {
-    /// How batches are compressed.
+    /// Compression codec.
     #[arg(short = 'z', long, value_enum, value_name = "CODEC", default_value_t = Codec::None)]
     compression: Codec,
-    /// The codec's level: 1-9 for gzip, -131072-22 for zstd.
+    /// Compression level: 1 to 9 for gzip, -131072 to 22 for zstd.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     compression_level: Option<i32>,
-    /// Who has to have a record before it counts as written: all replicas that are in sync, their leader (1), or
-    /// nobody (0), so that it may be lost with a connection.
+    /// Required acknowledgements: all in-sync replicas, the leader (1), or none (0). With 0, records can be lost if a
+    /// connection fails.
     #[arg(long, value_enum, value_name = "ACKS", default_value_t = AcksArg::All, allow_negative_numbers = true)]
     acks: AcksArg,
 }

@@ -1,5 +1,5 @@
-//! Reads files or stdin on a thread of its own, in blocks of whole lines: records that are there leave while more are
-//! waited for.
+//! Reads files or stdin on a separate thread, in blocks of whole lines, so that records are sent while waiting for more
+//! input.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,21 +10,21 @@ use tokio::sync::mpsc;
 
 use crate::cli::failure::Failure;
 
-/// What a pipe holds.
+/// The capacity of a pipe.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Blocks that wait to be worked on.
+/// The number of blocks that are buffered.
 const BLOCKS_WAITING_MAX: usize = 8;
 
-/// No broker takes a record that is nearly so large; something is wrong with such a line.
+/// Far above any broker's limit, so a longer record indicates a mistake.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Whole lines, or a whole file.
 #[derive(Debug)]
 pub(in crate::cli) struct Block {
-    /// The file, if it is one.
+    /// `None` for stdin.
     pub(in crate::cli) file: Option<Arc<Path>>,
-    /// Whether it is the first of its file.
+    /// Whether this is the first block of its file.
     pub(in crate::cli) is_first: bool,
     pub(in crate::cli) bytes: Vec<u8>,
 }
@@ -33,7 +33,7 @@ pub(in crate::cli) struct Block {
 pub(in crate::cli) struct Input(mpsc::Receiver<Result<Block, Failure>>);
 
 impl Input {
-    /// Begins to read. The thread ends with the process at the latest: nothing can end its waiting for stdin.
+    /// Starts reading. The thread is never joined, because a read from stdin cannot be interrupted.
     pub(in crate::cli) fn open(files: Vec<PathBuf>, whole: bool) -> Self {
         let (blocks, waiting) = mpsc::channel(BLOCKS_WAITING_MAX);
         std::thread::spawn(move || {
@@ -42,7 +42,7 @@ impl Input {
             }
             for file in files {
                 let opened = File::open(&file).and_then(|opened| {
-                    // It could be opened, but not read.
+                    // A directory can be opened but not read.
                     let is_directory = opened.metadata()?.is_dir();
                     if is_directory { Err(io::ErrorKind::IsADirectory.into()) } else { Ok(opened) }
                 });
@@ -61,13 +61,13 @@ impl Input {
         Self(waiting)
     }
 
-    /// What comes next; `None` at the end.
+    /// Returns the next block, or `None` at the end of the input.
     pub(in crate::cli) async fn next(&mut self) -> Option<Result<Block, Failure>> {
         self.0.recv().await
     }
 }
 
-/// Reads one input to its end. False: there is no sense in going on.
+/// Reads one input to its end. Returns false after an error or if the receiver is gone.
 fn read(
     file: Option<Arc<Path>>,
     input: impl Read,
@@ -96,7 +96,7 @@ fn read_whole(input: impl Read, mut send: impl FnMut(Vec<u8>) -> bool) -> io::Re
     Ok(send(bytes))
 }
 
-/// Whatever is there leaves at once, up to the last end of a line.
+/// Sends the available input immediately, up to the last newline.
 fn read_lines(mut input: impl Read, mut send: impl FnMut(Vec<u8>) -> bool) -> io::Result<bool> {
     let mut rest: Vec<u8> = Vec::new();
     loop {
@@ -155,7 +155,7 @@ fn unreadable(file: Option<&Path>, error: &io::Error) -> Failure {
 mod tests {
     use super::*;
 
-    /// Gives one piece at a time.
+    /// A reader that returns one piece per call.
     struct Pieces<'a>(std::slice::Iter<'a, &'a str>);
 
     impl Read for Pieces<'_> {

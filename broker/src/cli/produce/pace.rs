@@ -1,10 +1,10 @@
-//! Writing no faster than asked for.
+//! Limits the produce rate for `--rate`.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// What is behind by more than this is not made good: after a pause nobody wants a flood.
+/// The maximum backlog to catch up on, so that a pause is not followed by a burst.
 const BEHIND_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -18,7 +18,7 @@ impl Pace {
         Self { between: Duration::from_secs(1) / per_second.max(1), next: Instant::now() }
     }
 
-    /// Waits until the next record may go.
+    /// Waits until the next record may be sent.
     pub(in crate::cli) async fn wait(&mut self) {
         let now = Instant::now();
         sleep_until(self.due(now)).await;

@@ -1,4 +1,4 @@
-//! What a line says of its record.
+//! Parses input lines into records.
 
 use std::borrow::Cow;
 
@@ -11,21 +11,21 @@ use serde_json::value::RawValue;
 
 use super::ProduceArgs;
 
-/// How lines are understood.
+/// Parses lines according to the command's options.
 #[derive(Debug)]
 pub(super) struct Parser {
     form: Form,
-    /// Of every record.
+    /// Added to every record.
     headers: Vec<(String, String)>,
     empty_as_null: bool,
     same_partitions: bool,
-    /// Key and value are written by schemas.
+    /// Keys and values are encoded with schemas.
     has_schemas: bool,
 }
 
 #[derive(Debug)]
 enum Form {
-    /// All of it is the value.
+    /// The whole line is the value.
     Value {
         key: Option<String>,
     },
@@ -35,7 +35,7 @@ enum Form {
     Json,
 }
 
-/// A record as it was asked for.
+/// A parsed record, before schema encoding.
 #[derive(Debug)]
 pub(super) struct Said<'a> {
     pub(super) partition: Option<i32>,
@@ -48,15 +48,15 @@ pub(super) struct Said<'a> {
 /// A key or a value.
 #[derive(Debug)]
 pub(super) enum Field<'a> {
-    /// As it is to be written.
+    /// Bytes to send unchanged.
     Bytes(Cow<'a, [u8]>),
-    /// As somebody has typed it, for the newest schema of the topic.
+    /// Text to encode with the topic's latest schema.
     Text(&'a [u8]),
-    /// For this schema, or for the newest one of the topic.
+    /// JSON to encode with this schema, or else with the topic's latest one.
     Json(&'a str, Option<SchemaRef>),
 }
 
-/// A record whose key and value are JSON by schemas.
+/// A JSON record whose key and value are encoded with schemas.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SchemaRecord<'a> {
@@ -78,7 +78,7 @@ struct SchemaRecord<'a> {
     value_schema: Schema,
 }
 
-/// What a record says of a schema: nothing, that it has none, or which one it is.
+/// A record's schema field: `None` if absent, `Some(None)` if null (no schema), or a schema.
 type Schema = Option<Option<SchemaRef>>;
 
 fn said<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Schema, D::Error> {
@@ -110,7 +110,7 @@ impl Parser {
         })
     }
 
-    /// The records of a block: one a line, or one.
+    /// Parses one record per line of the block, or the whole block as one record.
     pub(super) fn records<'a>(
         &'a self,
         block: &'a [u8],
@@ -150,7 +150,7 @@ impl Parser {
     fn json<'a>(&self, line: &'a [u8]) -> Result<Said<'a>, String> {
         const HAS_SCHEMA: &str = "the record has a schema; pass --registry URL to encode it";
         let record: JsonRecord<'a> = serde_json::from_slice(line).map_err(|error| {
-            // It is no bytes, and here is why.
+            // A schema field explains why the key or value is not a string.
             let is_marked = line.windows(9).any(|word| word == b"_schema\":");
             if is_marked { HAS_SCHEMA.to_owned() } else { why(error) }
         })?;
@@ -172,7 +172,7 @@ impl Parser {
         let field = |said: &'a RawValue, schema: Schema| match schema {
             Some(None) => Ok(plain(said.get())?.map(Field::Bytes)),
             Some(schema) => Ok(Some(Field::Json(said.get(), schema))),
-            // Nothing deletes a key, whatever the schema would make of it.
+            // Null is a tombstone, regardless of how the schema would encode it.
             None if said.get() == "null" => Ok::<_, String>(None),
             None => Ok(Some(Field::Json(said.get(), None))),
         };
@@ -187,26 +187,26 @@ impl Parser {
     }
 }
 
-/// Bytes that were written without a schema.
+/// Parses a key or value that has no schema.
 pub(super) fn plain(json: &str) -> Result<Option<Cow<'_, [u8]>>, String> {
     let bytes: Option<JsonBytes<'_>> = serde_json::from_str(json).map_err(why)?;
     Ok(bytes.map(|bytes| bytes.0))
 }
 
-/// What is wrong with a line.
+/// Describes a JSON error with a hint about the expected format.
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 fn why(error: serde_json::Error) -> String {
     const EXAMPLE: &str =
         r#"{"key":"k","value":"v","headers":[{"key":"h","value":"v"}],"timestamp":1766448000000}"#;
     let said = error.to_string();
-    // That it is line 1 of itself helps nobody.
+    // Drop serde's line number, which is always 1.
     let what = said.split(" at line ").next().unwrap_or_default();
     let what = format!("{what} (column {})", error.column());
     match error.classify() {
         Category::Eof => {
             format!("{what}; each line must be a complete JSON object, as jq -c prints them")
         }
-        // What can be there is in it already.
+        // The message already lists the valid fields.
         Category::Data if what.starts_with("unknown field") => what,
         _ => format!("{what}; the format of a record is {EXAMPLE}, where only value is required"),
     }
@@ -229,7 +229,7 @@ impl Said<'_> {
     }
 }
 
-/// `NAME=VALUE`, or `NAME: VALUE` as users of curl write it: whichever comes first separates.
+/// Parses `NAME=VALUE` or the curl-style `NAME: VALUE`. The first `=` or `:` is the separator.
 pub(super) fn header(text: &str) -> Result<(String, String), String> {
     let of_curl =
         |(name, value): (&str, &str)| (name.trim_end().to_owned(), value.trim().to_owned());

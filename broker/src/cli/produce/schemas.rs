@@ -1,5 +1,5 @@
-//! Keys and values by their schemas, as Confluent's serializers write them. Blocks while a registry is asked: once for
-//! each schema.
+//! Encodes keys and values with their schemas, in the wire format of Confluent's serializers. The first use of each
+//! schema blocks on a registry request.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
 
 use super::parse::{Field, plain};
 
-/// What of a record.
+/// Selects the key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Key,
@@ -21,11 +21,11 @@ pub(super) struct Schemas {
     value: Subject,
 }
 
-/// What a registry calls the schemas of a topic.
+/// A schema registry subject.
 #[derive(Debug)]
 struct Subject {
     name: String,
-    /// Its newest schema, once it was asked for.
+    /// The latest schema, once it has been looked up.
     newest: Option<Option<SchemaRef>>,
 }
 
@@ -36,10 +36,10 @@ impl Schemas {
         Self { registry, key: subject("key"), value: subject("value") }
     }
 
-    /// The bytes that a record gets.
+    /// Encodes a key or value.
     ///
     /// # Errors
-    /// There is no schema for it, or it does not fit.
+    /// The schema is missing, or the data does not match it.
     pub(super) fn write<'a>(
         &mut self,
         part: Part,
@@ -63,7 +63,7 @@ impl Schemas {
         self.encode(&schema, json).map(|bytes| Some(bytes.into()))
     }
 
-    /// What people type as JSON, or as a string without its quotes.
+    /// Encodes typed text as JSON, falling back to treating it as an unquoted string.
     fn write_text(&mut self, schema: &SchemaRef, text: &[u8]) -> Result<Vec<u8>, String> {
         let text = std::str::from_utf8(text).map_err(|_| "the data is not valid UTF-8")?;
         let written = self.encode(schema, text);
@@ -79,7 +79,7 @@ impl Schemas {
         registry.ok_or("the record has a schema, which requires --registry")?.encode(schema, json)
     }
 
-    /// The schema by which everybody should write now. Keys need none.
+    /// Returns the subject's latest schema. It is optional for keys and required for values.
     fn newest(&mut self, part: Part) -> Result<Option<SchemaRef>, String> {
         let Some(registry) = &self.registry else { return Ok(None) };
         let subject = match part {

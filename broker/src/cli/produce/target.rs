@@ -1,5 +1,5 @@
-//! The topic that is written to. One that is missing is made with the first record: until then a name that was mistyped
-//! has cost nothing.
+//! The topic to produce to. A missing topic is created only with the first record, so a mistyped name without input has
+//! no effect.
 
 use std::future::pending;
 
@@ -20,13 +20,12 @@ pub(super) struct Target<'a> {
     cluster: &'a Cluster,
     topic: &'a str,
     config: ProducerConfig,
-    /// None: there is no such topic yet.
+    /// `None` if the topic does not exist yet.
     producer: Option<Producer>,
 }
 
 impl<'a> Target<'a> {
-    /// # Errors
-    /// Nobody may write there.
+    /// Looks up the topic. A missing topic is not an error, but a lack of permission is.
     pub(super) async fn find(
         cluster: &'a Cluster,
         topic: &'a str,
@@ -40,7 +39,7 @@ impl<'a> Target<'a> {
         Ok(Self { cluster, topic, config, producer })
     }
 
-    /// Who writes there. To be called when there is something to write.
+    /// Returns the producer, creating the topic if necessary. Call it only when there is a record to send.
     pub(super) async fn producer(&mut self) -> Result<&mut Producer, Failure> {
         let producer = match self.producer.take() {
             Some(producer) => producer,
@@ -67,7 +66,7 @@ impl<'a> Target<'a> {
         Ok(producer)
     }
 
-    /// Waits until a partition is given up.
+    /// Waits until a partition fails permanently.
     pub(super) async fn failure(&mut self) -> ProduceError {
         match &mut self.producer {
             Some(producer) => producer.failure().await,
@@ -75,7 +74,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Waits until all is acknowledged, and says how much is.
+    /// Waits for all acknowledgements and returns the number of acknowledged records.
     pub(super) async fn finish(&mut self) -> (u64, Result<(), Failure>) {
         let Some(producer) = &mut self.producer else { return (0, Ok(())) };
         let finished = producer.finish().await;

@@ -1,4 +1,4 @@
-//! `barnabas storage import`.
+//! `barnabas storage import`: the arguments for importing Apache Kafka's data.
 
 use std::path::PathBuf;
 
@@ -9,10 +9,10 @@ use clap::Args;
 pub(in crate::cli) struct ImportArgs {
     /// Kafka's server.properties, or its only log directory.
     path: PathBuf,
-    /// Only say what would happen.
+    /// Run the checks and show the result without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Sets one key, whatever the file and the environment say. May be repeated.
+    /// Set a config, overriding the file and the environment. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! `barnabas storage info`. Nothing in the directory changes, not even a time.
+//! `barnabas storage info`: describes a log directory without changing anything in it, not even timestamps.
 
 use std::io::{self, BufWriter, StdoutLock, Write};
 use std::path::PathBuf;
@@ -17,27 +17,27 @@ use crate::cli::output::{self, Value, complain, exit, json_line, size};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct InfoArgs {
-    /// A log directory.
+    /// The log directory to describe.
     dir: PathBuf,
-    /// Writes one JSON object a line: the directory, then each partition.
+    /// Print one JSON object per line: the directory, then each partition.
     #[arg(long)]
     json: bool,
 }
 
-/// What is known of the finalized features.
+/// The finalized features, or the reason why they are unavailable.
 #[derive(Debug)]
 enum Features {
-    /// The metadata lies elsewhere, or is Kafka's.
+    /// The directory holds no Barnabas metadata.
     NotHere,
-    /// A running broker writes to the metadata.
+    /// A running broker is writing to the metadata.
     InUse,
-    /// Why is among the problems.
+    /// The metadata is unreadable. The error is in `DirInfo::problems`.
     Unknown,
     Known(FeaturesImage),
 }
 
 impl Features {
-    /// Looks for them after everything else: a broker that was started meanwhile is noticed too.
+    /// Reads the features. Call this last, so that it also detects a broker that started in the meantime.
     fn of(fs: &dyn Fs, info: &mut DirInfo) -> Self {
         if !info.has_metadata {
             return Self::NotHere;
@@ -132,7 +132,7 @@ fn text(out: &mut Out, info: &DirInfo, features: &Features) -> io::Result<()> {
     for row in rows {
         let mut line = String::new();
         for (at, (cell, width)) in row.iter().zip(&widths).enumerate() {
-            // Names to the left, numbers to the right.
+            // Left-align names and right-align numbers.
             let cell = if at < 2 { format!("{cell:width$}") } else { format!("{cell:>width$}") };
             line.push_str(&cell);
             line.push_str("  ");

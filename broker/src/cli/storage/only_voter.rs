@@ -1,4 +1,4 @@
-//! `barnabas storage only-voter`.
+//! `barnabas storage only-voter`: unsafe recovery of a metadata quorum that has lost its majority.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -12,22 +12,22 @@ use controller::raft::survivor::{Loss, Survivor, SurvivorError};
 use storage::fs::RealFs;
 use storage::{LockedDirs, MetadataHome};
 
-/// Partitions that are named; the others are counted.
+/// The maximum number of partitions to list by name.
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OnlyVoterArgs {
     /// The server.properties file of this node.
     file: Option<PathBuf>,
-    /// Only say what would be lost.
+    /// Show what would be lost without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Sets one key, whatever the file and the environment say. May be repeated.
+    /// Set a config, overriding the file and the environment. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
 }
 
-/// The command with all that it was asked.
+/// The command with its config sources.
 #[derive(Debug)]
 pub(in crate::cli) struct OnlyVoter {
     sources: Sources,
@@ -42,10 +42,7 @@ impl OnlyVoterArgs {
 }
 
 impl OnlyVoter {
-    /// Does it, and returns what there is to say.
-    ///
-    /// # Errors
-    /// Why it cannot be; nothing has changed then.
+    /// Runs the command and returns its report. Nothing has changed if it fails.
     pub(in crate::cli) fn run(self) -> Result<String, String> {
         let loaded = BrokerConfig::load(&self.sources).map_err(|error| error.to_string())?;
         let (config, fs) = (loaded.config, RealFs);
@@ -68,7 +65,7 @@ impl OnlyVoter {
     }
 }
 
-/// What happens, and what it costs.
+/// Describes the change and the data that is lost.
 fn report(survivor: &Survivor, id: i32, dry_run: bool) -> String {
     let gone: Vec<String> = survivor.gone().iter().map(i32::to_string).collect();
     let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.known());

@@ -1,4 +1,4 @@
-//! `barnabas topic alter`.
+//! `barnabas topic alter`: adds partitions and changes configs.
 
 use broker_client::admin::configs;
 use broker_client::admin::configs::{Change, Resource};
@@ -11,13 +11,12 @@ use crate::cli::session::{ClusterArgs, setting};
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(in crate::cli) struct AlterArgs {
-    /// The topic.
+    /// The topic to alter.
     topic: String,
-    /// How many partitions it shall have: more than now. Records with a key that come later may go to
-    /// another partition than earlier ones.
+    /// New partition count, which can only increase. Keys may then map to different partitions than before.
     #[arg(short, long, group = "change", value_name = "N")]
     partitions: Option<i32>,
-    /// A config of the topic. May be repeated.
+    /// Set a topic config. May be repeated.
     #[arg(
         long,
         visible_alias = "config",
@@ -26,10 +25,10 @@ pub(in crate::cli) struct AlterArgs {
         value_parser = setting
     )]
     set: Vec<(String, String)>,
-    /// A config that shall be the cluster's default again. May be repeated.
+    /// Reset a config to the cluster's default. May be repeated.
     #[arg(long, group = "change", value_name = "KEY")]
     unset: Vec<String>,
-    /// Only ask whether it could be done.
+    /// Validate the changes without applying them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -37,7 +36,7 @@ pub(in crate::cli) struct AlterArgs {
 }
 
 impl AlterArgs {
-    /// Everything is asked first, so that a mistake in one part leaves the topic as it is.
+    /// Validates all changes first, so that one invalid change leaves the topic untouched.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let set = self.set.iter().map(|(key, value)| Change::Set(key.clone(), value.clone()));
         let unset = self.unset.iter().map(|key| Change::Unset(key.clone()));

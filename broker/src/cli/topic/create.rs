@@ -1,4 +1,4 @@
-//! `barnabas topic create`.
+//! `barnabas topic create`: creates topics.
 
 use broker_client::admin::topics;
 use broker_client::admin::topics::{CreatedTopic, NewTopic};
@@ -12,22 +12,22 @@ use crate::cli::session::{ClusterArgs, OutputArgs, Shown, setting};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateArgs {
-    /// The topics.
+    /// The topics to create.
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
-    /// How many partitions each has [default: the cluster's num.partitions].
+    /// Number of partitions [default: the cluster's num.partitions].
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// On how many brokers each partition is [default: the cluster's default.replication.factor].
+    /// Replication factor [default: the cluster's default.replication.factor].
     #[arg(short, long, alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// A config of the topics. May be repeated.
+    /// Set a topic config. May be repeated.
     #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// A topic that is there already is none that failed. It stays as it is.
+    /// Skip topics that already exist instead of failing.
     #[arg(long)]
     if_not_exists: bool,
-    /// Only ask whether it could be done.
+    /// Validate the request without creating anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -72,7 +72,7 @@ impl Shown for Vec<CreatedTopic> {
     }
 }
 
-/// `orders: 3 partitions on 2 brokers each`
+/// Formats a topic as `orders: 3 partitions, 2 replicas`.
 fn line(topic: &CreatedTopic) -> String {
     let partitions = topic.partitions.map(|count| format!(": {}", counted(count, "partition")));
     let replicas = topic.replication_factor.map(|count| format!(", {}", counted(count, "replica")));

@@ -1,4 +1,4 @@
-//! `barnabas topic delete`.
+//! `barnabas topic delete`: deletes topics.
 
 use broker_client::admin::topics;
 use broker_client::admin::topics::TopicDescription;
@@ -16,10 +16,10 @@ use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DeleteArgs {
-    /// The topics.
+    /// The topics to delete.
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
-    /// A topic that is not there is none that failed.
+    /// Skip topics that do not exist instead of failing.
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub(in crate::cli) struct DeleteArgs {
     cluster: ClusterArgs,
 }
 
-/// A topic that goes.
+/// A row of the deletion plan.
 #[derive(Debug, Serialize)]
 struct Doomed {
     name: String,
@@ -59,7 +59,7 @@ impl DeleteArgs {
         })
     }
 
-    /// Nothing is deleted if one of them is not there.
+    /// Looks up all topics first, so that nothing is deleted if one does not exist.
     async fn find(&self, cluster: &Cluster) -> Result<Vec<Doomed>, Failure> {
         let mut found = Vec::new();
         for name in &self.topics {

@@ -1,4 +1,4 @@
-//! `barnabas topic describe`.
+//! `barnabas topic describe`: shows the configs and partitions of topics.
 
 use std::fmt::Write as _;
 
@@ -14,7 +14,7 @@ use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DescribeArgs {
-    /// The topics.
+    /// The topics to describe.
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
     #[command(flatten)]
@@ -76,7 +76,7 @@ fn row(partition: &PartitionDescription) -> Row {
     ]
 }
 
-/// `3 partitions, 1.5 KiB`
+/// Summarizes a topic as `3 partitions, 1.5 KiB`.
 fn summary(topic: &TopicDescription) -> String {
     let count = i64::try_from(topic.partitions.len()).unwrap_or(i64::MAX);
     let partitions = counted(count, "partition");

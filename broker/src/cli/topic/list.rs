@@ -1,4 +1,4 @@
-//! `barnabas topic list`.
+//! `barnabas topic list`: lists topics.
 
 use broker_client::admin::topics;
 use broker_client::admin::topics::TopicListing;
@@ -10,7 +10,7 @@ use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ListArgs {
-    /// Show Kafka's own topics too, such as __consumer_offsets.
+    /// Also list internal topics, such as __consumer_offsets.
     #[arg(long)]
     internal: bool,
     #[command(flatten)]

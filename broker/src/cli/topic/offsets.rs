@@ -1,4 +1,4 @@
-//! `barnabas topic offsets`.
+//! `barnabas topic offsets`: shows start offsets, end offsets and the offsets for a time.
 
 use broker_client::admin::offsets;
 use broker_client::admin::offsets::At;
@@ -13,11 +13,11 @@ use crate::cli::zone::{ZoneArgs, now_ms};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OffsetsArgs {
-    /// The topics.
+    /// The topics to show.
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
-    /// Show the offset of the first record since this time too, such as 2026-12-17T10:00 (UTC) or -10m.
-    /// If there is none, it is the end.
+    /// Also show the first offset at or after this time, such as 2026-12-17T10:00 (UTC) or -10m. If there is no such
+    /// record, the end offset is shown.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<String>,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(in crate::cli) struct OffsetsArgs {
     cluster: ClusterArgs,
 }
 
-/// The offsets of a partition; missing where it is not served now.
+/// The offsets of a partition. They are `None` if it has no leader.
 #[derive(Debug, Serialize)]
 struct PartitionOffsets {
     topic: String,

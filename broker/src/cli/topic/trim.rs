@@ -1,4 +1,4 @@
-//! `barnabas topic trim`.
+//! `barnabas topic trim`: deletes records from the start of partitions (DeleteRecords).
 
 use broker_client::admin::offsets;
 use broker_client::admin::offsets::{At, Offsets, Position};
@@ -18,13 +18,13 @@ use crate::cli::zone::{ZoneArgs, now_ms};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct TrimArgs {
-    /// The topic.
+    /// The topic to trim.
     topic: String,
-    /// The first record to keep: an offset, a time such as 2026-12-17T10:00 (UTC) or -7d, -N for the last N
-    /// records, or end, which keeps none.
+    /// First record to keep: an offset, a time such as 2026-12-17T10:00 (UTC) or -7d, -N to keep the last N records, or
+    /// end to keep none.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     before: String,
-    /// Only this partition. May be repeated.
+    /// Only trim this partition. May be repeated.
     #[arg(long, value_name = "N")]
     partition: Vec<i32>,
     #[command(flatten)]
@@ -37,14 +37,14 @@ pub(in crate::cli) struct TrimArgs {
     cluster: ClusterArgs,
 }
 
-/// What goes from a partition.
+/// The planned change to one partition.
 #[derive(Debug, Serialize)]
 struct Trimmed {
     topic: String,
     partition: i32,
     start_offset: i64,
     new_start_offset: i64,
-    /// What comes before it and after the new start is kept.
+    /// The records from the new start offset up to this offset are kept.
     end_offset: i64,
 }
 

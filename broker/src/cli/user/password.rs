@@ -1,4 +1,4 @@
-//! Where a password comes from: never from the command line, which all users of a machine can read.
+//! Reads a password from a file, stdin or a prompt. It is never an argument, because other users can read those.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct PasswordArgs {
-    /// A file whose first line is the password [default: asked for, or the first line of stdin].
+    /// Read the password from the first line of this file [default: prompt, or the first line of stdin].
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -46,7 +46,7 @@ fn ask_twice(user: &str) -> Result<String, Failure> {
     let ask = |question: &str| {
         write!(io::stderr(), "{question}: ")?;
         let said = line();
-        // The terminal has not shown the end of the line either.
+        // With echo off, the terminal did not print the newline either.
         writeln!(io::stderr())?;
         said
     };
@@ -57,7 +57,7 @@ fn ask_twice(user: &str) -> Result<String, Failure> {
     Ok(password)
 }
 
-/// A terminal that does not show what is typed, as long as this lives.
+/// Disables terminal echo until it is dropped.
 struct Hidden;
 
 impl Hidden {
@@ -70,7 +70,7 @@ impl Hidden {
 
 impl Drop for Hidden {
     fn drop(&mut self) {
-        // Whoever cannot be told that the terminal is still mute sees it.
+        // There is no way to recover if this fails, and the user will notice.
         let _ = stty("echo");
     }
 }

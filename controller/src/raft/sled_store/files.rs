@@ -1,5 +1,4 @@
-//! The plain files beside sled: snapshots, the mark of what is durable, and the reserve for a full
-//! disk.
+//! The plain files next to the sled database: snapshots, the durable mark and the reserve for a full disk.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -21,14 +20,14 @@ const TEMPORARY_SUFFIX: &str = ".tmp";
 pub(super) const DURABLE_MARK: &str = "durable";
 const MARK_SIZE: usize = 8 + 8 + 4;
 
-/// Held so that a store can be opened, and the topics of a full disk deleted, when nothing is left.
+/// A preallocated file that is released on a full disk, so that the store can still be opened and topics deleted.
 const RESERVE: &str = "reserve";
 pub(super) const RESERVE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Made and removed to find out whether there is room.
+/// A temporary file that tests whether space can be allocated.
 const PROBE: &str = "probe.tmp";
 
-/// Snapshots of one directory, named by index and term as Kafka names its own.
+/// The snapshot files of one directory. Like Kafka's, they are named by index and term.
 #[derive(Debug)]
 pub(super) struct SnapshotFiles {
     dir: PathBuf,
@@ -36,7 +35,7 @@ pub(super) struct SnapshotFiles {
 }
 
 impl SnapshotFiles {
-    /// Finds what is there and removes what an interrupted write left.
+    /// Finds the newest snapshot and removes the temporary files of interrupted writes.
     pub(super) fn open(dir: &Path) -> Result<SnapshotFiles, StoreError> {
         let files = SnapshotFiles { dir: dir.to_owned(), newest: Mutex::new(None) };
         let mut newest = None;
@@ -55,7 +54,7 @@ impl SnapshotFiles {
         *self.newest.lock()
     }
 
-    /// The newest snapshot, whole.
+    /// Reads and validates the newest snapshot.
     pub(super) fn read_newest(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError> {
         let Some(at) = self.newest() else { return Ok(None) };
         let path = self.path(at);
@@ -108,7 +107,8 @@ impl SnapshotWriter for SnapshotFiles {
         let written = File::create(&temporary)
             .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
         if written.is_err() {
-            // On a full disk it would hold the room that is left. What stays the next start removes.
+            // On a full disk the partial file would use the remaining space. If this fails, the next startup removes
+            // it.
             let _ = fs::remove_file(&temporary);
         }
         written.map_err(io("write", &temporary))?;
@@ -120,11 +120,11 @@ impl SnapshotWriter for SnapshotFiles {
     }
 }
 
-/// The last entry that is known to be durable: `index u64, term u64, crc32c u32`.
+/// A file with the last entry that is known to be durable: `index u64, term u64, crc32c u32`.
 ///
-/// sled takes a damaged page for the torn end of its log and drops what comes after it. The mark
-/// tells the difference. It is written after each sync of the log and not synced itself: after a
-/// power cut it may be older than the log, but never newer.
+/// sled treats a corrupt page as the torn end of its log and drops everything after it. The mark detects that loss. It
+/// is written after each fsync of the log but not fsynced itself, so after a power failure it may be behind the log but
+/// never ahead.
 #[derive(Debug)]
 pub(super) struct DurableMark {
     file: File,
@@ -134,7 +134,7 @@ pub(super) struct DurableMark {
 }
 
 impl DurableMark {
-    /// A mark that is damaged says nothing: it reads as the start of the log.
+    /// Opens the mark. A corrupt mark reads as the start of the log.
     pub(super) fn open(dir: &Path) -> Result<DurableMark, StoreError> {
         let path = dir.join(DURABLE_MARK);
         let mut options = File::options();
@@ -152,7 +152,7 @@ impl DurableMark {
         Ok(DurableMark { file, path, at })
     }
 
-    /// Whether it was ever written, which is the last step of making a store.
+    /// Returns whether the mark was ever written, which is the last step of creating a store.
     pub(super) fn exists(&self) -> bool {
         self.at.is_some()
     }
@@ -161,14 +161,14 @@ impl DurableMark {
         self.at.unwrap_or_default()
     }
 
-    /// Writes it for the first time, durably.
+    /// Writes and fsyncs the initial mark.
     pub(super) fn create(&mut self) -> Result<(), StoreError> {
         self.set(LogPosition::default())?;
         self.file.sync_all().map_err(io("sync", &self.path))
     }
 
-    /// Before the log is cut back to end at `end`: synced, lest the old mark survive a power cut
-    /// that the cut log survives too.
+    /// Lowers the mark before the log is truncated to `end`. It is fsynced so that the old mark cannot outlive the
+    /// truncation in a power failure.
     pub(super) fn lower(&mut self, end: LogPosition) -> Result<(), StoreError> {
         if self.at().index <= end.index {
             return Ok(());
@@ -177,7 +177,7 @@ impl DurableMark {
         self.file.sync_data().map_err(io("sync", &self.path))
     }
 
-    /// After the log up to `end` was synced.
+    /// Updates the mark after the log was fsynced up to `end`.
     pub(super) fn set(&mut self, end: LogPosition) -> Result<(), StoreError> {
         let mut bytes = Vec::with_capacity(MARK_SIZE);
         bytes.extend_from_slice(&end.index.to_le_bytes());
@@ -205,26 +205,26 @@ fn position_of(name: &str) -> Option<LogPosition> {
     Some(LogPosition { index: index.parse().ok()?, term: term.parse().ok()? })
 }
 
-/// Makes names in a directory durable.
+/// Fsyncs a directory to make its entries durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), StoreError> {
     File::open(dir).and_then(|file| file.sync_all()).map_err(io("sync", dir))
 }
 
-/// Whether a start needs this file of the store.
+/// Returns whether a startup reads this file of the store.
 pub(crate) fn is_read_at_start(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name != RESERVE && !name.ends_with(TEMPORARY_SUFFIX)
 }
 
-/// Gives the reserve back if the disk has less than `needed` left.
+/// Releases the reserve if less than `needed` bytes are free.
 pub(super) fn make_room(dir: &Path, needed: u64) {
     if free_bytes(dir).is_some_and(|free| free < needed) {
         give_up_reserve(dir);
     }
 }
 
-/// Makes the folder of the metadata, which has credentials: nobody but this user may look into it, whatever
-/// the modes of the files that sled makes there. One that is there stays as its operator has it.
+/// Creates the metadata directory with mode 0700, because it contains credentials and sled chooses the modes of its own
+/// files. An existing directory keeps the mode that the operator set.
 pub(super) fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     match fs::DirBuilder::new().mode(0o700).create(path) {
@@ -239,12 +239,12 @@ pub(super) fn give_up_reserve(dir: &Path) {
     }
 }
 
-/// Whether this process gets so many bytes. What the system says is free may be less: it keeps a
-/// part for its administrator.
+/// Returns whether this process can allocate `bytes`. The reported free space may be lower, because the file system
+/// reserves blocks for root.
 pub(super) fn can_allocate(dir: &Path, bytes: u64) -> bool {
     let path = dir.join(PROBE);
     let allocated = allocate(&path, bytes).is_ok();
-    // The next start removes it, too.
+    // If this fails, the next startup removes the file.
     fs::remove_file(&path).is_ok() && allocated
 }
 
@@ -253,19 +253,19 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     allocated(&file, bytes, fallocate(&file, FallocateFlags::empty(), 0, bytes))
 }
 
-/// Writes the bytes where the file system cannot reserve them (NFS, ext3, some of FUSE): that it
-/// cannot does not say that it is full.
+/// Falls back to writing the bytes if the file system does not support `fallocate` (NFS, ext3, some FUSE file systems),
+/// which does not mean that it is full.
 fn allocated(file: &File, bytes: u64, reserved: rustix::io::Result<()>) -> io::Result<()> {
     if reserved != Err(Errno::OPNOTSUPP) {
         return Ok(reserved?);
     }
     io::copy(&mut io::repeat(1).take(bytes), &mut &*file)?;
-    // Only then is the room taken, or found missing.
+    // The space is allocated, or found to be missing, only on fsync.
     file.sync_data()
 }
 
-/// Makes the reserve if it is not there and the disk has plenty left. A disk on which that fails is
-/// served without one. Returns false if it is to be tried again.
+/// Creates the reserve if it is missing and there is plenty of free space. If the allocation fails, the store runs
+/// without one. Returns false if it should be retried later.
 pub(super) fn fill_reserve(dir: &Path) -> bool {
     let path = dir.join(RESERVE);
     if fs::metadata(&path).is_ok_and(|file| file.len() == RESERVE_BYTES) {
@@ -280,14 +280,13 @@ pub(super) fn fill_reserve(dir: &Path) -> bool {
     true
 }
 
-/// What a process without privileges can still write, if the system says.
+/// Returns the free space available to unprivileged processes, if the OS reports it.
 pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
     let stat = statvfs(dir).ok()?;
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Renames a directory that cannot be read and holds nothing that was promised. What an earlier one
-/// left under the new name is replaced.
+/// Renames an unreadable directory that contains no acknowledged data, replacing any earlier one with the new name.
 pub(super) fn set_aside(dir: &Path, name: &str) -> Result<(), StoreError> {
     let (from, to) = (dir.join(name), dir.join(format!("{name}.unfinished")));
     tracing::warn!(from = %from.display(), to = %to.display(), "Renaming an incomplete metadata store and creating a new one");
@@ -297,7 +296,7 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> Result<(), StoreError> {
     fs::rename(&from, &to).map_err(io("rename", &from))
 }
 
-/// Removes sled's own snapshots, which it can do without, and says how many they were.
+/// Removes sled's own snapshots, which are optional, and returns how many were removed.
 pub(super) fn remove_sled_snapshots(sled_dir: &Path) -> usize {
     let Ok(entries) = fs::read_dir(sled_dir) else { return 0 };
     entries
@@ -325,7 +324,7 @@ mod tests {
         let mode = || fs::metadata(&metadata).unwrap().mode() & 0o777;
         create_private(&metadata).unwrap();
         assert_eq!(mode(), 0o700);
-        // A backup's group, say.
+        // An operator may grant access to a backup group.
         fs::set_permissions(&metadata, fs::Permissions::from_mode(0o750)).unwrap();
         create_private(&metadata).unwrap();
         assert_eq!(mode(), 0o750);

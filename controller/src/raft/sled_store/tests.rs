@@ -1,4 +1,4 @@
-//! The store on disk: what it brings back, what a power cut can take, what damage looks like.
+//! Tests the on-disk store: recovery, power failures and corruption.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,13 +10,13 @@ use raft::eraftpb::{Entry, HardState};
 use super::*;
 use crate::image::MetadataImage;
 
-/// The second of them reads as a change of voters.
+/// Returns an entry filled with its index. The content of entry 2 decodes as a voter change.
 fn entry(index: u64, term: u64, size: usize) -> Entry {
     let fill = u8::try_from(index % 251).unwrap();
     store::entry_of(LogPosition { index, term }, vec![fill; size])
 }
 
-/// `short` in `./test`, `long` when the variable `BARNABAS_LONG` is set.
+/// Returns `long` if `BARNABAS_LONG` is set, and otherwise `short`.
 fn rounds(short: u64, long: u64) -> u64 {
     if std::env::var_os("BARNABAS_LONG").is_some() { long } else { short }
 }
@@ -30,8 +30,7 @@ fn all_entries(store: &SledStore) -> Vec<Entry> {
     store.entries(first, store.last().index + 1, u64::MAX).unwrap()
 }
 
-/// Opens a copy of the store as it lies on the disk: the process that wrote it may still run, as
-/// after a kill nothing of it has been told to stop.
+/// Opens a copy of the store's current files, which simulates a kill without a clean shutdown.
 fn open_copy(dir: &Path) -> (tempfile::TempDir, Result<SledStore, StoreError>) {
     let copy = tempfile::tempdir().unwrap();
     copy_dir(dir, copy.path());
@@ -145,9 +144,8 @@ fn the_leaders_snapshot_replaces_the_log_even_when_the_installation_was_cut_off(
     }
 }
 
-/// A power cut keeps what was synced; of what was written since, it keeps any pages and loses the
-/// others. So the file after a cut is a mixture of the file at the last sync and the file at some
-/// moment of the next append.
+/// A power failure keeps fsynced data and an arbitrary subset of the pages written since. The resulting file is a
+/// mixture of its state at the last fsync and its state during the next append.
 #[test]
 fn a_power_cut_takes_nothing_that_was_synced() {
     let seed = *b"a fixed seed for the power cuts.";
@@ -205,7 +203,6 @@ fn a_power_cut_while_the_store_is_made_leaves_one_that_can_be_made() {
     drop(store);
 }
 
-/// Who loses the mark loses nothing else.
 #[test]
 fn a_store_without_its_mark_is_still_read() {
     let dir = tempfile::tempdir().unwrap();
@@ -234,7 +231,7 @@ fn files_of(dir: &Path) -> Files {
                 dirs.push(path);
             } else if item.file_name() != RESERVE_NAME {
                 let name = path.strip_prefix(dir).unwrap().to_owned();
-                // A file that sled removes meanwhile is as good as gone.
+                // sled may remove a file concurrently. It then counts as deleted.
                 files.extend(fs::read(&path).ok().map(|bytes| (name, bytes)));
             }
         }
@@ -246,7 +243,7 @@ fn write_mixture(dir: &Path, synced: &Files, after: &Files, below: &mut impl FnM
     const PAGE: usize = 4096;
     for (name, new) in after {
         let old = synced.get(name).map_or(&[][..], Vec::as_slice);
-        // The mark is written after the sync, so what the cut keeps of it is older.
+        // The mark is written after the fsync, so a power failure leaves the older one.
         let new = if name.ends_with("durable") { old } else { new };
         let mut bytes = old.to_vec();
         if new.len() > bytes.len() && below(2) == 0 {

@@ -6,7 +6,7 @@ use super::snapshot::checksum;
 use super::store;
 use crate::image::LogPosition;
 
-/// Entry data is cut into pieces of this size: with their frame they stay below 64 KiB.
+/// Entry data is split into pieces of at most this size, so that each value stays below 64 KiB.
 pub(super) const PIECE_SIZE_MAX: usize = 60 * 1024;
 
 pub(super) const ENTRY_PREFIX: u8 = b'E';
@@ -37,7 +37,7 @@ impl Key {
     }
 }
 
-/// Index and part of an entry's key.
+/// Parses an entry key into its index and part number.
 pub(super) fn entry_key(key: &[u8]) -> Option<(u64, u16)> {
     let (index, part) = key.strip_prefix(&[ENTRY_PREFIX])?.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*index), u16::from_be_bytes(part.try_into().ok()?)))
@@ -52,7 +52,7 @@ pub(super) fn put(batch: &mut sled::Batch, key: &Key, value: &[u8]) {
     batch.insert(key, bytes);
 }
 
-/// A stored value without its checksum, or what is wrong with it.
+/// Verifies and strips the checksum of a stored value. The error describes the corruption.
 pub(super) fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], String> {
     let Some((value, stored)) = stored.split_last_chunk::<CRC_SIZE>() else {
         return Err(format!("the value of {} is too short", name(key)));
@@ -81,7 +81,7 @@ fn name(key: &[u8]) -> String {
     }
 }
 
-/// Adds all pieces of an entry and returns how many they are; `None` when that is too many.
+/// Adds all pieces of an entry to a batch and returns their number, or `None` if there are too many.
 pub(super) fn put_entry(batch: &mut sled::Batch, entry: &Entry) -> Option<u16> {
     let content = store::content(entry);
     let pieces = u16::try_from(content.len().div_ceil(PIECE_SIZE_MAX).max(1)).ok()?;
@@ -103,7 +103,7 @@ pub(super) fn remove_entry(batch: &mut sled::Batch, index: u64, pieces: u16) {
     }
 }
 
-/// How many pieces the entry has, its term, and this piece of its data.
+/// Parses a piece into the entry's piece count, its term and the data.
 pub(super) fn piece(value: &[u8]) -> Option<(u16, u64, &[u8])> {
     let (pieces, rest) = value.split_first_chunk::<2>()?;
     let (term, data) = rest.split_first_chunk::<8>()?;

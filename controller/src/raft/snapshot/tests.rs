@@ -1,4 +1,4 @@
-//! Snapshots: whole or refused.
+//! Tests snapshot encoding and corruption detection.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,5 +1,5 @@
-//! What becomes of partitions when the voters 1 and 2 are gone and 3 decides alone; 4 and 5 are brokers
-//! that did not vote.
+//! Tests the effect of unsafe recovery on partitions. Voters 1 and 2 are lost, 3 becomes the sole voter, and 4 and 5
+//! are broker-only nodes.
 
 use protocol_codec::Uuid;
 
@@ -20,7 +20,7 @@ fn partition(replicas: &[i32], isr: &[i32], elr: &[i32], leader: i32) -> Partiti
     }
 }
 
-/// The loss, and then the leader, the ISR and the ELR.
+/// Runs the recovery and returns the partition's data loss, leader, ISR and ELR.
 fn after(before: PartitionRegistration) -> (Loss, i32, Vec<i32>, Vec<i32>) {
     let topic_id = Uuid::from_bytes([9; 16]);
     let mut image = MetadataImage {
@@ -42,7 +42,7 @@ fn after(before: PartitionRegistration) -> (Loss, i32, Vec<i32>, Vec<i32>) {
     assert_eq!((image.last_applied.history(), store.hard_state().term), (1, store.last().term));
     assert!(image.voters.is_sole_voter(&voter(3)));
     let now = image.topics.by_id(&topic_id).unwrap().partition(0).unwrap();
-    // Brokers that live take nothing that is older than what they know.
+    // Running brokers ignore epochs that are older than their own.
     assert!(now.leader_epoch > before.leader_epoch + 1);
     assert!(now.partition_epoch > before.partition_epoch + 1);
     (loss, now.leader, now.isr.clone(), now.eligible_leader_replicas.clone())
@@ -73,7 +73,7 @@ fn who_is_left_takes_over_from_the_former_voters() {
     assert_eq!(after(elsewhere), (Loss::Newest, 4, vec![4], vec![]));
 }
 
-/// It stays as it was, and gets a new log when its broker comes back.
+/// The partition is unchanged, and gets a new log when its broker returns.
 #[test]
 fn what_only_the_former_voters_had_is_lost() {
     let lost = partition(&[1, 2], &[1, 2], &[], 1);

@@ -1,4 +1,4 @@
-//! Three nodes with their threads and clocks, in one process; what they say goes from hand to hand.
+//! Tests three nodes with real threads and clocks in one process, connected by an in-memory network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -21,17 +21,17 @@ use crate::raft::survivor::Survivor;
 use crate::status::ControllerState;
 use crate::testing::{AnyConfig, block_on, new_topic, register_and_unfence};
 
-/// A broker that is none of the nodes: their ends are nothing to it.
+/// A broker that is not a quorum node, so node failures do not fence it.
 const BROKER: i32 = 7;
 
 #[derive(Debug, Default)]
 struct Network {
     running: Mutex<BTreeMap<i32, ControllerHandle>>,
-    /// Nothing gets from the first to the second.
+    /// The blocked links, as `(from, to)` pairs.
     cut: Mutex<BTreeSet<(i32, i32)>>,
 }
 
-/// One node's way to the others. It keeps nobody alive.
+/// One node's [`Peers`]. The reference is weak, so that it keeps no node alive.
 #[derive(Debug)]
 struct Way {
     from: i32,
@@ -120,7 +120,7 @@ impl Cluster {
         self.network.running.lock()[&node_id].clone()
     }
 
-    /// Stops a node; the others hear that its connections have ended.
+    /// Stops a node and reports the lost connection to the others.
     async fn stop(&self, node_id: i32) {
         let node = self.network.running.lock().remove(&node_id).unwrap();
         node.shutdown().await;
@@ -159,7 +159,7 @@ fn every_node_takes_commands_and_sees_their_effect() {
     });
 }
 
-/// The heartbeats of brokers would wait behind it.
+/// Broker heartbeats would queue behind an oversized command.
 #[test]
 fn what_is_too_large_is_not_sent_to_the_leader() {
     block_on(async {
@@ -173,7 +173,7 @@ fn what_is_too_large_is_not_sent_to_the_leader() {
     });
 }
 
-/// Only the leader knows how far the others are.
+/// Only the leader knows the progress of all voters.
 #[test]
 fn every_node_describes_the_quorum_as_its_leader_sees_it() {
     block_on(async {
@@ -207,7 +207,7 @@ fn the_death_of_any_node_stops_nothing() {
     });
 }
 
-/// A broker that does not vote: the death of the voter from which it pulls is nothing to it.
+/// The observer is unaffected when the voter that it fetches from stops.
 #[test]
 fn a_node_that_does_not_vote_follows_and_takes_commands() {
     block_on(async {
@@ -217,7 +217,7 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
         let observer = cluster.start_observer(9, &[1, 2, 3]);
         let image = observer.ready().await.unwrap();
         while observer.describe_quorum().await.observers.iter().all(|one| one.node_id != 9) {
-            // It asks the leader as soon as it has heard of it.
+            // The observer fetches from the leader as soon as it learns of it.
             tokio::task::yield_now().await;
         }
         assert!(image.topics.by_name("before").is_some());
@@ -230,7 +230,7 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
         }
         assert!(observer.quorum_status().leader.is_some());
         cluster.network.running.lock().clear();
-        // It may still take one of them for the leader.
+        // The observer may still consider one of them the leader.
         assert_eq!(observer.describe_quorum().await.leader, None, "all voters are stopped");
         let delete = Command::DeleteTopics { topics: Vec::new() };
         let refused = observer.submit_until(Instant::now(), delete).await.unwrap_err();
@@ -241,7 +241,7 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
     });
 }
 
-/// Its way to that one is whole, and that one says for ever that it knows no leader.
+/// The observer can still reach the isolated node, which keeps reporting that it knows no leader.
 #[test]
 fn a_leader_that_is_cut_off_from_the_others_holds_up_no_broker() {
     block_on(async {
@@ -259,7 +259,7 @@ fn a_leader_that_is_cut_off_from_the_others_holds_up_no_broker() {
     });
 }
 
-/// `controller.quorum.bootstrap.servers` need not name all.
+/// `controller.quorum.bootstrap.servers` need not list all controllers.
 #[test]
 fn a_node_that_does_not_vote_finds_the_controllers_that_it_does_not_list() {
     block_on(async {
@@ -271,14 +271,14 @@ fn a_node_that_does_not_vote_finds_the_controllers_that_it_does_not_list() {
         let mut leader = cluster.node(2).watch_leader();
         let leads = leader.wait_for(|leader| leader.is_some_and(|id| id != 1)).await;
         let leads = leads.unwrap().unwrap();
-        // Whom it follows goes too, and comes back.
+        // Also restart the leader that the observer follows.
         cluster.stop(leads).await;
         cluster.start_node(leads);
         create(&observer, "without-the-listed").await;
     });
 }
 
-/// It would delete what the others do not know, with all records.
+/// Otherwise the broker would delete the topics that the cluster no longer knows, with all their records.
 #[test]
 fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_knows() {
     block_on(async {
@@ -308,7 +308,7 @@ fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_know
     });
 }
 
-/// It asks to join before the others believe that its former self is gone, and again soon.
+/// The node first requests to join while its previous incarnation still counts as alive, and must retry quickly.
 #[test]
 fn a_node_that_lost_its_disk_is_back_before_commands_lose_patience() {
     block_on(async {
@@ -326,7 +326,7 @@ fn a_node_that_lost_its_disk_is_back_before_commands_lose_patience() {
     });
 }
 
-/// It started once without its volume, and then with it again: what it knows says that it votes.
+/// The node starts once without its volume and then with it again, so its stored metadata still lists it as a voter.
 #[test]
 fn a_node_that_was_replaced_while_it_was_away_is_taken_in_again() {
     block_on(async {

@@ -1,10 +1,10 @@
-//! Brokers that fall silent are fenced by whoever leads.
+//! Tests that the leader fences unresponsive brokers.
 
 use super::world::World;
 use crate::command::{BrokerWish, Command, LinkReport};
 use crate::testing::broker_registration;
 
-/// Three nodes whose brokers serve; each also votes.
+/// Returns a cluster of three voters whose brokers are unfenced.
 fn serving() -> World {
     let mut world = World::new(1);
     let voters = (1..=3).map(|node_id| world.add(node_id)).collect();
@@ -33,7 +33,7 @@ fn heartbeats(world: &mut World, brokers: &[i32]) {
     }
 }
 
-/// A heartbeat of a broker that has read the metadata up to `applied`.
+/// Sends a heartbeat from a broker that has applied the metadata up to `applied`.
 fn heartbeat(world: &mut World, broker_id: i32, applied: u64) {
     let broker_epoch = world.newest().brokers.get(broker_id).unwrap().epoch;
     let heartbeat = Command::BrokerHeartbeat {
@@ -53,7 +53,7 @@ fn unfenced(world: &World) -> Vec<i32> {
     world.newest().brokers.unfenced().map(|broker| broker.id).collect()
 }
 
-/// Lets this many ticks pass with heartbeats of these brokers.
+/// Runs for `ticks` ticks while these brokers send heartbeats.
 fn live(world: &mut World, ticks: u64, brokers: &[i32]) {
     for tick in 0..ticks {
         if tick.is_multiple_of(20) {
@@ -72,7 +72,7 @@ fn a_silent_broker_is_fenced_after_its_session() {
     assert_eq!(unfenced(&world), [1, 3]);
 }
 
-/// Also when it led: whoever comes next does not give it a whole session.
+/// The lost node is the leader, so the new leader must not grant it a full session.
 #[test]
 fn a_node_whose_connections_ended_is_fenced_at_once() {
     let mut world = serving();
@@ -80,7 +80,7 @@ fn a_node_whose_connections_ended_is_fenced_at_once() {
         let victim = world.leader().unwrap();
         let survivors: Vec<i32> = (1..=3).filter(|id| *id != victim).collect();
         world.kill(victim);
-        // What it has sent arrives before its end is known.
+        // Its in-flight messages arrive before the disconnect is noticed.
         (0..4).for_each(|_| world.step());
         for survivor in &survivors {
             world.node(*survivor).peer_lost(0, victim).unwrap();
@@ -94,8 +94,7 @@ fn a_node_whose_connections_ended_is_fenced_at_once() {
     }
 }
 
-/// A lost connection to one that lives: its next heartbeat proves it. One that a dead broker had sent
-/// before does not.
+/// After a lost connection, a new heartbeat proves that the broker is alive. One sent before the fencing does not.
 #[test]
 fn a_lost_broker_serves_again_when_it_has_heard_that_it_is_fenced() {
     let mut world = serving();
@@ -110,8 +109,8 @@ fn a_lost_broker_serves_again_when_it_has_heard_that_it_is_fenced() {
     assert_eq!(unfenced(&world), [1, 2, 3]);
 }
 
-/// Followers hear nothing of each other: what tells them is that connections are made again. The new
-/// leader must not need an answer of the other one first.
+/// Followers exchange no messages, so only the reconnection shows that a peer is back. The new leader must not need a
+/// response from that peer first.
 #[test]
 fn a_new_leader_does_not_fence_a_node_that_restarted_long_ago() {
     let mut world = serving();
@@ -138,7 +137,7 @@ fn a_leader_that_stops_hands_over_in_a_few_messages() {
     assert!(world.leader().is_some_and(|leader| leader != old));
 }
 
-/// Nobody noticed its end: it was back at once, with an empty disk.
+/// The node restarts with an empty disk so quickly that no disconnect is noticed.
 #[test]
 fn the_broker_of_a_node_that_lost_its_disk_is_fenced_when_it_returns() {
     let mut world = serving();

@@ -1,4 +1,4 @@
-//! How clusters grow, and how a node comes back that has lost its disk.
+//! Tests quorum membership changes: growing a cluster, removing voters and replacing a lost disk.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::image::voters::Voter;
 use crate::membership::VoterChange;
 use crate::raft::node::NodeError;
 
-/// Three new machines, of which the first founds the cluster.
+/// Returns a cluster of three new nodes, bootstrapped by node 1.
 pub(super) fn three() -> World {
     let mut world = World::new(1);
     let voters = (1..=3).map(|node_id| world.add(node_id)).collect();
@@ -62,7 +62,7 @@ fn a_single_node_grows_to_three() {
     assert_eq!(world.answered.lock().len(), 20);
 }
 
-/// Its log ends with it as the only voter as long as it does not know what of that is committed.
+/// Until it knows which entries are committed, its log could suggest that it is still the sole voter.
 #[test]
 fn a_former_sole_voter_knows_at_its_start_that_it_is_none_any_more() {
     let mut world = World::new(1);
@@ -86,8 +86,8 @@ fn a_former_sole_voter_knows_at_its_start_that_it_is_none_any_more() {
     world.run_until("three voters", World::is_whole);
 }
 
-/// Each in turn, the leader too. Raft would end a node that came back under its old id: the leader
-/// remembers what that one had.
+/// Wipes each node in turn, including the leader. Raft would panic on a node that returned with its old ID, because the
+/// leader remembers that node's log position.
 #[test]
 fn a_node_that_lost_its_disk_comes_back_as_another() {
     let mut world = three();
@@ -139,7 +139,7 @@ fn change(world: &mut World, change: VoterChange) -> Answer {
     answer
 }
 
-/// Raft makes an empty entry of a change that comes while another is under way, and says nothing.
+/// Raft silently turns a change into an empty entry if another change is in progress.
 #[test]
 fn changes_at_the_same_time_are_all_made() {
     let mut world = three();
@@ -170,7 +170,7 @@ fn the_next_leader_ends_a_joint_change() {
     world.run_until("four voters", World::is_whole);
 }
 
-/// Both at once would take the vote back and forth in one entry after the other, without end.
+/// Running both at once would add and remove the vote in alternating entries forever.
 #[test]
 fn a_voter_is_not_removed_while_it_is_added() {
     let mut world = three();
@@ -178,7 +178,7 @@ fn a_voter_is_not_removed_while_it_is_added() {
     world.start(4, Vec::new());
     let added = change(&mut world, VoterChange::Add(fourth));
     world.run_until("a joint change", |world| !world.newest().voters.outgoing.is_empty());
-    // What is written now is committed later.
+    // Delay the commit of new entries.
     let leader = ready_leader(&mut world);
     world.cut = (1..=4).map(|other| (other, leader)).collect();
     let removed = change(&mut world, VoterChange::Remove(fourth));
@@ -191,7 +191,7 @@ fn a_voter_is_not_removed_while_it_is_added() {
     world.run_until("four voters", World::is_whole);
 }
 
-/// Every node lists it, and it asks to be taken in.
+/// The removed node is in every configuration and keeps requesting to join.
 #[test]
 fn a_removed_voter_follows_until_it_is_added() {
     let mut world = three();
@@ -219,7 +219,7 @@ fn a_removed_voter_follows_until_it_is_added() {
     world.run_until("three voters", World::is_whole);
 }
 
-/// It is answered, and nothing is left of it that could come true later.
+/// The request times out and leaves no state that could take effect later.
 #[test]
 fn a_voter_that_never_comes_is_not_waited_for() {
     let mut world = three();
@@ -231,7 +231,7 @@ fn a_voter_that_never_comes_is_not_waited_for() {
     assert_eq!(world.newest().controllers.get(9), None);
 }
 
-/// Its clock does not run as long as nobody needs it.
+/// A sole voter ticks only while it has timed work.
 #[test]
 fn a_node_that_is_alone_does_not_wait_for_ever_either() {
     let mut world = World::new(1);
@@ -246,7 +246,7 @@ fn a_node_that_is_alone_does_not_wait_for_ever_either() {
     assert!(!world.node(1).needs_ticks());
 }
 
-/// Or it would stand among the observers for ever.
+/// Otherwise it would be listed as an observer forever.
 #[test]
 fn who_follows_and_falls_silent_is_left_out_and_comes_back() {
     let mut world = three();
@@ -281,7 +281,7 @@ fn the_last_of_three_goes_on_alone_and_fills_new_ones() {
     assert!(world.newest().configs.iter().next().is_some(), "the acknowledged config survives");
 }
 
-/// It has heard of more than the one that goes on, or of something else. Raft would panic.
+/// The learner may have more or different entries than the surviving voter. Raft would panic on that.
 #[test]
 fn who_followed_the_former_voters_stops_with_a_sentence() {
     let mut world = three();
@@ -294,13 +294,13 @@ fn who_followed_the_former_voters_stops_with_a_sentence() {
     world.decide_alone(last);
     world.start(last, Vec::new());
     ready_leader(&mut world);
-    // As its handle does from time to time.
+    // Its handle sends this request periodically.
     change(&mut world, VoterChange::Join { voter: me, endpoint: None });
     world.run_until("the learner stops", |world| world.ended.contains_key(&follower));
     assert!(matches!(world.ended[&follower], NodeError::Parted));
 }
 
-/// Raft sends nothing more to the one who waits for it.
+/// Raft sends nothing else to a member that is waiting for a snapshot.
 #[test]
 fn a_snapshot_that_got_lost_is_sent_again() {
     let mut world = World::new(1);
@@ -336,7 +336,7 @@ fn the_leadership_leaves_a_full_disk_unless_all_are_full() {
     assert_eq!(world.leader(), Some(settled));
 }
 
-/// It would be written down, and no election could follow.
+/// The term would be persisted, and no election could follow it.
 #[test]
 fn the_last_term_of_all_is_not_taken_from_anybody() {
     let mut world = three();

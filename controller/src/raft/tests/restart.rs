@@ -1,4 +1,4 @@
-//! Stops of every kind: what was answered is there afterwards.
+//! Tests that acknowledged changes survive shutdowns and kills.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -39,7 +39,7 @@ fn create(handle: &ControllerHandle, name: &str, partitions: i32) {
     assert!(results[0].result.is_ok(), "{results:?}");
 }
 
-/// Times and bytes of all that is in a folder; folders have no bytes.
+/// The modification time and contents of every path in a directory. Directories have no contents.
 type State = BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)>;
 
 fn read_all(folder: &Path) -> io::Result<State> {
@@ -58,8 +58,8 @@ fn read_all(folder: &Path) -> io::Result<State> {
     Ok(all)
 }
 
-/// The folder at one moment. A running node writes and removes snapshots after it has answered, so one walk may see
-/// a mixture that was never there: only what two walks agree on counts.
+/// Returns a consistent view of a directory. A running node writes and removes snapshots in the background, so a single
+/// walk may be inconsistent. This repeats until two walks agree.
 fn state_of(folder: &Path) -> State {
     let agreed = (0..1000).find_map(|_| match (read_all(folder), read_all(folder)) {
         (Ok(first), Ok(second)) => (first == second).then_some(first),
@@ -71,7 +71,7 @@ fn state_of(folder: &Path) -> State {
     agreed.expect("the directory stops changing")
 }
 
-/// What lies on the disk while the process still runs: what a kill leaves.
+/// Copies the files of a running node, which simulates a kill.
 fn copy(from: &Path) -> tempfile::TempDir {
     let to = tempfile::tempdir().unwrap();
     for (path, (_, bytes)) in state_of(from) {
@@ -109,8 +109,8 @@ fn a_kill_takes_nothing_that_was_answered() {
     }
 }
 
-/// With a tiny threshold every command brings a snapshot, and the log is cut behind it. Whether a
-/// stop comes before or after the cut, the next start finds everything.
+/// With a tiny threshold, every command triggers a snapshot and log compaction. A restart must find everything, whether
+/// the shutdown came before or after the compaction.
 #[test]
 fn snapshots_take_the_place_of_the_log() {
     let dir = tempfile::tempdir().unwrap();
@@ -129,7 +129,7 @@ fn snapshots_take_the_place_of_the_log() {
     assert!(store.last().index - store.truncated().index < 90, "the log was compacted");
 }
 
-/// Whoever follows the metadata takes what is in the first image for what was there before the start.
+/// Listeners treat the first image as the state from before startup.
 #[test]
 fn the_first_image_that_is_told_has_everything() {
     let store = MemStore::new();
@@ -195,7 +195,7 @@ fn a_damaged_store_stops_the_start_with_one_sentence() {
     assert!(error.contains(remedy), "{error}");
 }
 
-/// After a kill, with snapshots and without; and what is damaged is named where it lies.
+/// Covers a killed node with and without snapshots. Errors must name the original path, not the copy.
 #[test]
 fn a_stopped_node_is_looked_at_without_a_change() {
     for snapshot_bytes in [1, u64::MAX] {
@@ -234,8 +234,8 @@ fn a_store_that_is_too_large_is_not_copied() {
     assert!(said.contains("raft/db has 1073741824 bytes"), "{said}");
 }
 
-/// A directory that the first release wrote: a snapshot, and entries after it in sled. It knew neither
-/// voters nor directories with ids; then the node has one, and lists two more in the end.
+/// Opens a directory from the first release: a snapshot, followed by entries in sled. That release had neither voter
+/// sets nor directory IDs. The node then gets a directory ID, and later two more configured voters.
 #[test]
 fn a_directory_of_format_1_opens() {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/raft/tests/fixtures/format-1");

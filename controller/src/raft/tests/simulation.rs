@@ -1,11 +1,12 @@
-//! Random fates: delays, losses, partitions, kills, lost and restored disks, all at once, then peace. Every moment
-//! is checked (see [`super::world`]); in the end the cluster is whole and has all that was answered.
+//! Randomized simulation with delays, message loss, network partitions, kills, and lost or restored disks, followed by
+//! a fault-free period. Invariants are checked at every step (see [`super::world`]). At the end, the cluster must have
+//! converged and kept every acknowledged change.
 //!
-//! `BARNABAS_SEED=<number>` runs one fate, `BARNABAS_LONG=1` many more.
+//! `BARNABAS_SEED=<number>` runs one seed, and `BARNABAS_LONG=1` runs many more.
 
 use super::world::World;
 
-/// How long trouble lasts: a minute or so.
+/// The duration of the fault injection, about one simulated minute.
 const STEPS: u64 = 2500;
 
 fn found(world: &mut World) {
@@ -17,7 +18,7 @@ fn found(world: &mut World) {
             world.step();
             world.command(1);
         });
-        // Its configuration gets a longer list.
+        // Restart it with a longer voter list.
         world.kill(1);
     }
     let voters = vec![first, world.add(2), world.add(3)];
@@ -26,13 +27,13 @@ fn found(world: &mut World) {
     world.start(3, Vec::new());
 }
 
-/// Whether one more disk may be lost: everything that is committed lies on a majority of the voters,
-/// so the next one may go when the last has been replaced.
+/// Returns whether another disk may be lost. Committed entries are on a majority of the voters, so this is safe once
+/// the previously lost disk has been replaced.
 fn may_lose_disk(world: &World) -> bool {
     let newest = world.newest();
     let voters = &newest.voters;
     let is_there = |voter| world.machines.values().any(|machine| machine.me == voter);
-    // What only the founder has, nobody has agreed on.
+    // The initial snapshot exists only on the bootstrap node until it is replicated.
     let is_founded = newest.last_applied.index > 1;
     is_founded
         && !world.is_recovering()

@@ -1,4 +1,4 @@
-//! One voter: what clients of the handle see.
+//! Tests a sole voter through its [`ControllerHandle`].
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -76,7 +76,7 @@ fn a_new_cluster_gets_its_id_and_features_and_keeps_them() {
     );
 }
 
-/// Starts on this store and says why it stops.
+/// Starts a node on this store and returns the reason that it fails.
 fn reason_to_stop(store: MemStore, cluster_id: &str) -> String {
     let config = ControllerConfig::sole_voter(1, cluster_id);
     let listener = Box::new(|_: &_, _: &_| {});
@@ -155,7 +155,7 @@ fn the_listener_hears_of_a_topic_before_the_answer_and_the_image_are_seen() {
     assert_eq!(handle.image(), last);
 }
 
-/// A listener may wait for a disk or a resolver; the quorum must not wait with it.
+/// A listener may block on a disk or a resolver, and must not block the quorum.
 #[test]
 fn a_listener_that_waits_does_not_hold_up_the_node() {
     let (go_on, wait) = std::sync::mpsc::channel::<()>();
@@ -236,7 +236,7 @@ fn a_full_disk_refuses_changes_until_it_has_room() {
     store.set_full(false);
     assert_eq!(created(&block_on(handle.submit(create("a", 1))).unwrap()), Ok(()));
     store.set_full(true);
-    // What brings room back, and what readers need.
+    // Only commands that free space or that consumers need are allowed.
     let refused = block_on(handle.submit(configure("a", "max.message.bytes")));
     assert_eq!(refused, Err(ControllerError::NoSpace));
     let delete = TopicRef { name: Some("a".into()), ..TopicRef::default() };
@@ -247,7 +247,7 @@ fn a_full_disk_refuses_changes_until_it_has_room() {
     assert!(handle.image().topics.by_name("a").is_none());
 }
 
-/// A broker with tens of thousands of partitions must not make an entry that holds up the quorum.
+/// A broker with tens of thousands of partitions must not produce an entry that stalls the quorum.
 #[test]
 fn what_happens_to_a_broker_is_cut_into_entries() {
     let handle = start(MemStore::new());
@@ -281,7 +281,7 @@ fn an_idle_node_writes_nothing() {
     block_on(handle.ready()).unwrap();
     block_on(register_and_unfence(&handle, 1));
     let (appends, applied) = (store.appends(), handle.image().last_applied);
-    // A command that changes nothing wakes the node and is no reason to write either.
+    // A command that changes nothing wakes the node but causes no write.
     let unknown = Command::DeleteTopics { topics: Vec::new() };
     block_on(handle.submit(unknown)).unwrap();
     assert_eq!((store.appends(), handle.image().last_applied), (appends, applied));
@@ -321,7 +321,7 @@ fn the_disk_store_brings_everything_back() {
     assert_eq!(after.brokers, before.brokers);
 }
 
-/// The rules of the tests read the number without a doubt.
+/// The test config rules panic on a `min.insync.replicas` that is not a number.
 #[test]
 fn a_decision_that_panics_ends_nothing() {
     let node = start(MemStore::new());
@@ -342,7 +342,7 @@ fn a_decision_that_panics_ends_nothing() {
     assert_eq!(created(&block_on(node.submit(create("u", 1))).unwrap()), Ok(()));
 }
 
-/// It would not reach the others before they take the leader for dead.
+/// A larger entry would not reach the followers before their election timeout.
 #[test]
 fn what_a_client_asks_for_has_a_limit_in_bytes() {
     let handle = start(MemStore::new());

@@ -1,5 +1,5 @@
-//! Three voters in one thread, with the driver's own node code: they elect, replicate, lose each
-//! other and come back. Time is ticks; messages are delivered or dropped by the test.
+//! Tests elections, replication and failures with three voters in one thread. Time advances in ticks, and the test
+//! delivers or drops each message.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::testing::{AnyConfig, broker_registration, new_topic};
 
 const IDS: [i32; 3] = [1, 2, 3];
 
-/// No test needs more ticks than this for anything; an election takes about 20.
+/// The timeout of every wait, in ticks. An election takes about 20.
 const TICKS_MAX: usize = 2000;
 
 type Answer = Arc<Mutex<Option<Result<Outcome, ControllerError>>>>;
@@ -26,10 +26,10 @@ type Answer = Arc<Mutex<Option<Result<Outcome, ControllerError>>>>;
 struct Cluster {
     nodes: Vec<Option<Node>>,
     stores: Vec<MemStore>,
-    /// Nodes whose messages are dropped, both ways.
+    /// The nodes whose messages are dropped in both directions.
     cut_off: BTreeSet<i32>,
     published: Vec<Arc<MetadataImage>>,
-    /// Nodes that have said that they caught up.
+    /// The nodes that have reported that they caught up.
     current: BTreeSet<i32>,
     seeds: u128,
 }
@@ -81,7 +81,7 @@ impl Cluster {
         self.nodes[index(id)].as_mut().unwrap()
     }
 
-    /// Processes and delivers until nobody has anything more to say.
+    /// Processes and delivers messages until none are left.
     fn settle(&mut self) {
         loop {
             let mut messages = Vec::new();
@@ -137,7 +137,7 @@ impl Cluster {
         panic!("timed out after {TICKS_MAX} ticks waiting for {what}");
     }
 
-    /// A ready leader that is not cut off.
+    /// Returns a ready leader that is not isolated.
     fn find_leader(&self) -> Option<i32> {
         let leads = |id: &i32| {
             let node = self.nodes[index(*id)].as_ref();
@@ -161,7 +161,7 @@ impl Cluster {
         answer
     }
 
-    /// Submits to the leader and waits for the answer.
+    /// Submits a command to the leader and waits for the outcome.
     fn run(&mut self, command: Command) -> Outcome {
         let leader = self.leader();
         let answer = self.submit(leader, command);
@@ -240,8 +240,8 @@ fn a_follower_names_the_leader() {
     assert_eq!(status.voters.len(), 3);
 }
 
-/// The leader is cut off with a proposal that nobody else has: the others go on, and the proposal
-/// is gone with its speculative image when the old leader comes back.
+/// The leader is isolated with a proposal that no other node has. The others continue, and the proposal is dropped with
+/// the speculative image when the old leader returns.
 #[test]
 fn what_only_a_lost_leader_knew_is_dropped() {
     let mut cluster = Cluster::with_broker();
@@ -322,7 +322,7 @@ fn a_node_that_missed_what_the_log_no_longer_has_gets_the_whole_state() {
     assert!(from_snapshot.is_some(), "the node must have received a snapshot");
 }
 
-/// What a node has on its own disk may be old: it waits for a leader before it says what is true.
+/// A node's stored metadata may be stale, so it waits for a leader before it publishes an image.
 #[test]
 fn a_node_is_current_when_it_has_what_was_committed_before_its_start() {
     let mut cluster = Cluster::with_broker();

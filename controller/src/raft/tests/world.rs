@@ -1,5 +1,5 @@
-//! Several nodes in one thread under a network, a clock and a fate that follow from a number, with
-//! checks of what must hold at every moment.
+//! A deterministic simulation of several nodes in one thread, with a seeded network and clock. It checks raft's
+//! invariants at every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,10 +26,10 @@ use crate::testing::AnyConfig;
 
 const STEPS_PER_TICK: u64 = 4;
 
-/// A snapshot leaves this few entries in the log, so that many nodes have to be sent one.
+/// A snapshot leaves only this many entries in the log, so that snapshots are sent often.
 const ENTRIES_KEPT: u64 = 3;
 
-/// splitmix64.
+/// A splitmix64 random number generator.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fate(pub(super) u64);
 
@@ -46,7 +46,7 @@ impl Fate {
         self.next() % limit
     }
 
-    /// Once in so many times.
+    /// Returns true with a probability of `1 / times`.
     pub(super) fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
@@ -57,34 +57,34 @@ pub(super) struct Machine {
     store: MemStore,
     backup: Option<MemStore>,
     pub(super) node: Option<Node>,
-    /// The last entry whose image was compared with those of others.
+    /// The last position at which the image was compared with those of other nodes.
     checked: LogPosition,
 }
 
 pub(super) struct World {
     pub(super) fate: Fate,
-    /// Nodes that could not go on.
+    /// The nodes that stopped with an error.
     pub(super) ended: BTreeMap<i32, NodeError>,
     pub(super) now: u64,
     pub(super) machines: BTreeMap<i32, Machine>,
-    /// Nodes to which something has happened since they were last driven.
+    /// The nodes that have had input since they were last processed.
     awake: BTreeSet<i32>,
-    /// Messages by the time of their arrival; the second number keeps those of one time apart.
+    /// Messages by arrival time. The second number orders messages with the same time.
     on_the_way: BTreeMap<(u64, u64), (i32, i32, RaftMessage)>,
-    /// Pairs of sender and receiver between whom nothing arrives.
+    /// The blocked links, as `(sender, receiver)` pairs.
     pub(super) cut: BTreeSet<(i32, i32)>,
-    /// One message in so many is lost; 0 for none.
+    /// One in this many messages is lost. 0 disables message loss.
     pub(super) loss: u64,
     pub(super) delay_max: u64,
     pub(super) snapshot_bytes: u64,
-    /// So many snapshots get lost on their way.
+    /// The number of snapshots still to drop.
     pub(super) lost_snapshots: u64,
     lives: u8,
-    /// The image of every entry that somebody has replayed.
+    /// The image at every index that any node has applied.
     history: BTreeMap<u64, MetadataImage>,
     leaders: BTreeMap<u64, u64>,
     votes: BTreeMap<(u64, u64), u64>,
-    /// Names of configs that were set for sure.
+    /// The names of the configs whose change was acknowledged.
     pub(super) answered: Arc<Mutex<BTreeSet<String>>>,
     commands: u64,
 }
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// A machine with an empty disk, or the same one after it lost its disk.
+    /// Adds a machine with an empty disk, or replaces the disk of an existing one.
     pub(super) fn add(&mut self, node_id: i32) -> Voter {
         self.lives += 1;
         let me = Voter { node_id, directory_id: Uuid::from_bytes([self.lives; 16]) };
@@ -133,7 +133,7 @@ impl World {
         self.machines[&node_id].store.set_full(full);
     }
 
-    /// Takes the metadata from a machine and leaves it the id of its directory.
+    /// Erases the metadata of a machine but keeps its directory ID.
     pub(super) fn forget(&mut self, node_id: i32) {
         self.machines.get_mut(&node_id).unwrap().store = MemStore::new();
     }
@@ -161,7 +161,7 @@ impl World {
         self.machines.values().any(|machine| machine.store.is_restored())
     }
 
-    /// Has a stopped machine go on alone. What the others had before counts no more.
+    /// Runs unsafe recovery on a stopped machine and discards the recorded history.
     pub(super) fn decide_alone(&mut self, node_id: i32) {
         let machine = self.machines.get_mut(&node_id).unwrap();
         let survivor = Survivor::look(&machine.store, machine.me).unwrap();
@@ -169,7 +169,7 @@ impl World {
         self.history.clear();
     }
 
-    /// Starts a machine. `voters` are for the one that founds a cluster.
+    /// Starts a machine. `voters` is needed only for the node that bootstraps a cluster.
     pub(super) fn start(&mut self, node_id: i32, voters: Vec<Voter>) {
         let listed = self.machines.keys().copied().collect();
         let machine = self.machines.get_mut(&node_id).unwrap();
@@ -210,12 +210,12 @@ impl World {
         leaders.map(|(node_id, _)| *node_id).last()
     }
 
-    /// The newest image that anybody has had.
+    /// Returns the newest image that any node has applied.
     pub(super) fn newest(&self) -> MetadataImage {
         self.history.last_key_value().map(|(_, image)| image.clone()).unwrap_or_default()
     }
 
-    /// Has a node set a config of its own name.
+    /// Submits a command to a node that sets a config with a unique name.
     pub(super) fn command(&mut self, node_id: i32) {
         self.commands += 1;
         let name = format!("k{}", self.commands);
@@ -237,7 +237,7 @@ impl World {
         self.node(node_id).submit(0, seed, command, reply);
     }
 
-    /// Lets one step of time pass.
+    /// Advances the simulation by one step.
     pub(super) fn step(&mut self) {
         self.now += 1;
         while let Some(next) = self.on_the_way.first_entry().filter(|next| next.key().0 <= self.now)
@@ -256,7 +256,7 @@ impl World {
             for node_id in self.running() {
                 let timeout = 10 + Fate(self.fate.0 ^ (self.now / 97) ^ (node_id as u64)).below(10);
                 let node = self.node(node_id);
-                // Raft draws it from the system's randomness; here it must follow from the seed.
+                // Raft draws the timeout from the system's randomness, but here it must depend only on the seed.
                 node.raw.raft.set_randomized_election_timeout(timeout as usize);
                 node.tick(0);
             }
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// What a node's driver does, with the checks.
+    /// Does the work of a node's driver and checks the invariants.
     fn process(&mut self, node_id: i32) {
         let machine = self.machines.get_mut(&node_id).unwrap();
         let (me, node) = (machine.me.raft_id(), machine.node.as_mut().unwrap());
@@ -319,12 +319,12 @@ impl World {
             return;
         }
         let arrival = self.now + 1 + self.fate.below(self.delay_max);
-        // Those of one time arrive in any order.
+        // Messages with the same arrival time are delivered in random order.
         let order = self.fate.next();
         self.on_the_way.insert((arrival, order), (from, to, message));
     }
 
-    /// Nodes that are no members ask all others, as their handles do.
+    /// Sends join requests from non-members to all other nodes, as their handles would.
     fn ask_to_join(&mut self) {
         for node_id in self.running() {
             let me = self.machines[&node_id].me;
@@ -342,7 +342,7 @@ impl World {
     }
 
     pub(super) fn run_until(&mut self, what: &str, mut done: impl FnMut(&mut World) -> bool) {
-        /// A minute of ten ticks a second.
+        /// One minute at ten ticks per second.
         const STEPS_MAX: u64 = 600 * STEPS_PER_TICK;
         for _ in 0..STEPS_MAX {
             self.step();
@@ -367,7 +367,7 @@ impl World {
         panic!("timed out after one minute waiting for {what}{states}");
     }
 
-    /// Whether every machine runs and votes, nobody else does, and all have the same image.
+    /// Returns whether the voters are exactly the machines, and all of them are running with the same image.
     pub(super) fn is_whole(&mut self) -> bool {
         let newest = self.newest();
         let mut expected: Vec<Voter> = self.machines.values().map(|machine| machine.me).collect();

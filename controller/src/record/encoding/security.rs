@@ -1,4 +1,4 @@
-//! The bytes of records about access and quotas.
+//! The encoding of ACL, SCRAM, delegation token and quota records.
 
 use crate::acl::AclBinding;
 use crate::image::client_quotas::QuotaEntity;

@@ -1,4 +1,4 @@
-//! The bytes of records: kept for ever, read with distrust.
+//! Tests that the record encoding is stable and that malformed input is handled safely.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -47,7 +47,7 @@ proptest! {
     }
 }
 
-/// A record with this header and body, in an entry.
+/// Returns an entry with one record that has this header and body.
 fn entry_of(kind: u8, version: u8, readable_from: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![ENTRY_FORMAT, kind, version, readable_from];
     bytes.extend_from_slice(&u32::try_from(body.len()).unwrap().to_le_bytes());
@@ -65,7 +65,7 @@ fn cluster_id() -> MetadataRecord {
     MetadataRecord::ClusterId { cluster_id: "me".into() }
 }
 
-/// One record of each kind, with every field at a value of its own.
+/// Returns one record of each basic kind, with distinct field values.
 fn one_of_each() -> Vec<MetadataRecord> {
     let topic_id = Uuid::from_bytes([0xAB; 16]);
     vec![
@@ -131,7 +131,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
     ]
 }
 
-/// The same of the kinds about access and quotas.
+/// Returns one record of each security and quota kind.
 fn one_of_each_about_access() -> Vec<MetadataRecord> {
     let id = Uuid::from_bytes([0xAB; 16]);
     vec![
@@ -255,7 +255,7 @@ fn a_newer_format_and_an_unknown_resource_are_refused() {
     );
 }
 
-/// A count is compared with the bytes that are left before anything is allocated for it.
+/// A count is checked against the remaining bytes before anything is allocated.
 #[test]
 fn a_count_of_four_billion_costs_nothing() {
     let mut body = vec![0; 16 + 4];

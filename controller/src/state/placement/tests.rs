@@ -1,4 +1,4 @@
-//! What placement promises, whatever the brokers and racks are.
+//! Property tests of replica placement with arbitrary brokers and racks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 
-/// Brokers by id: rack and whether it is fenced.
+/// Generates brokers by ID, each with its rack and whether it is fenced.
 fn brokers() -> impl Strategy<Value = BTreeMap<i32, (Option<u8>, bool)>> {
     btree_map(0..40, (proptest::option::of(0..4_u8), proptest::bool::weighted(0.2)), 1..12)
 }

@@ -1,6 +1,6 @@
-//! Random histories of brokers, leaders and operators: whatever happens in whatever order, nothing that
-//! was committed is lost unless somebody allowed it, and the partitions keep to their rules. Nodes have
-//! different files, disks are replaced, and brokers are forgotten and come back.
+//! Property tests with random histories of broker, leader and operator actions. No committed record is lost without an
+//! unclean election, and the partition invariants always hold. The histories include different static configs, replaced
+//! disks, and brokers that are unregistered and return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,25 +18,24 @@ use crate::state::leadership;
 const BROKERS: i32 = 4;
 const PARTITIONS: [&str; 3] = ["a-0", "a-1", "b-0"];
 
-/// The disk that is never replaced.
+/// The number of the disk that is never replaced.
 const STAYS: i32 = 49;
 
-/// What happens next. Numbers choose among what there is at that moment.
+/// One action of a history. The numbers select among the current partitions and brokers.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A line of a scenario.
+    /// A scenario command.
     Command(String),
-    /// A follower has caught up, and the leader says so.
+    /// A follower has caught up, and the leader expands the ISR.
     CatchUp { partition: usize, broker: i32 },
-    /// A follower is too slow, and the leader says so.
+    /// A follower lags, and the leader shrinks the ISR.
     FallBehind { partition: usize, broker: i32 },
-    /// The leader commits a record with those who are in sync, if these are enough for the settings of
-    /// its own node.
+    /// The leader commits a record if the ISR satisfies its own `min.insync.replicas`.
     Commit { partition: usize, min: usize },
-    /// A broker comes back with an empty disk in the place of that on which its replicas lay.
+    /// A broker restarts with an empty disk instead of the one that held its replicas.
     ReplaceDisk { broker: i32 },
-    /// A broker opens a replica and says where it lies. It begins it anew if its disk is gone and others
-    /// are in sync.
+    /// A broker opens a replica and reports its directory. It recreates the replica if its disk is gone and other
+    /// replicas are in sync.
     Open { partition: usize, broker: i32 },
     /// A leader that is alone in the ISR reports that it has fsynced its log.
     Flush { partition: usize },
@@ -83,12 +82,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The cluster, and who really has everything that is committed.
+/// The cluster, and a model of which replicas really have all committed records.
 struct World {
     cluster: Cluster,
     complete: BTreeMap<&'static str, BTreeSet<i32>>,
     leaders: BTreeMap<(&'static str, i32), i32>,
-    /// How often the disk of each broker was replaced.
+    /// The number of times that each broker's disk was replaced.
     replaced: BTreeMap<i32, i32>,
 }
 
@@ -152,14 +151,13 @@ impl World {
         let earlier = self.cluster.image.brokers.get(id).map(|broker| broker.epoch);
         let line = line.replace("whole", &earlier.unwrap_or(0).to_string());
         let _ = self.cluster.run(&line.replace("DISKS", &self.disks(id)));
-        // Nobody knows how one has stopped that was forgotten.
-        // Only every second unclean restart loses data.
+        // The shutdown of an unregistered broker counts as unclean. Only every second unclean restart loses data.
         if (words.len() == 3 || earlier.is_none()) && self.cluster.commands.is_multiple_of(2) {
             self.lose(id);
         }
     }
 
-    /// What a broker had may be gone. A lone replica has lost what it has lost: nobody else is better.
+    /// Models data loss on a broker. A sole replica still counts as complete, because no better copy exists.
     fn lose(&mut self, id: i32) {
         for name in PARTITIONS {
             if partition(&self.cluster.image, name).replicas != [id] {
@@ -168,7 +166,7 @@ impl World {
         }
     }
 
-    /// The directories of a broker: one that always stays, and that with its replicas.
+    /// Returns the `dirs=` argument for a broker: its permanent disk and the disk with its replicas.
     fn disks(&self, id: i32) -> String {
         let replaced = self.replaced.get(&id).copied().unwrap_or(0);
         format!("dirs={},{}", disk(id, STAYS), disk(id, replaced))
@@ -213,7 +211,7 @@ impl World {
         }
     }
 
-    /// A live follower copies the leader's log and is in sync.
+    /// Lets an active follower copy the leader's log and join the ISR.
     fn catch_up(&mut self, name: &'static str, broker: i32) {
         let image = &self.cluster.image;
         let current = partition(image, name);
@@ -237,8 +235,8 @@ impl World {
         }
     }
 
-    /// With enough in-sync replicas a record is committed: whoever is not in sync lacks it. A leader
-    /// commits nothing without those who are eligible, whatever its own settings say.
+    /// Commits a record if the ISR is large enough, so replicas outside the ISR become incomplete. A leader commits
+    /// nothing while the partition has an ELR, regardless of its own config.
     fn commit(&mut self, name: &'static str, min: usize) {
         let current = partition(&self.cluster.image, name);
         let is_enough = !current.has_elr() && current.isr.len() >= current.in_sync_min(min);
@@ -273,7 +271,7 @@ impl World {
     }
 }
 
-/// The number of a broker's disk after so many others.
+/// Returns the number of a broker's disk after `replaced` replacements.
 fn disk(id: i32, replaced: i32) -> i32 {
     50 * id + replaced
 }

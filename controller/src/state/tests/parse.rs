@@ -1,4 +1,4 @@
-//! Reads the commands of a scenario.
+//! Parses the commands of a scenario.
 
 use protocol_codec::Uuid;
 
@@ -130,7 +130,7 @@ fn acl_filter(words: &[&str]) -> AclBindingFilter {
     }
 }
 
-/// The code of a word; -1 for one that Kafka does not have.
+/// Returns Kafka's code for a name, or -1 for an unknown name.
 fn code(words: &[&str], word: &str) -> i8 {
     words.iter().position(|known| *known == word).map_or(-1, |code| code.try_into().unwrap())
 }
@@ -294,7 +294,7 @@ fn log_report(words: &[&str], image: &MetadataImage) -> LogReport {
     LogReport { topic_id: topic.id, partition_id, leader_epoch, state }
 }
 
-/// The epoch of a broker's registration; -1 without one.
+/// Returns the epoch of a broker's registration, or -1 if it has none.
 fn epoch(broker_id: i32, image: &MetadataImage) -> i64 {
     image.brokers.get(broker_id).map_or(-1, |broker| broker.epoch)
 }
@@ -303,15 +303,15 @@ fn number<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
 }
 
-/// The directory of this number.
+/// Returns the directory ID with this number.
 pub(super) fn directory(number: u8) -> Uuid {
     let mut bytes = [0; 16];
     bytes[15] = number;
     Uuid::from_bytes(bytes)
 }
 
-/// `register BROKER [dirs=11,12] [stopped=EPOCH] [replaces=EPOCH] [repeated] [FEATURE=NEWEST]`: a new process, unless it says that it
-/// repeats its last registration.
+/// `register BROKER [dirs=11,12] [stopped=EPOCH] [replaces=EPOCH] [repeated]
+/// [FEATURE=NEWEST]`. The incarnation ID is new unless `repeated` is given.
 fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
     let broker_id = number(words[0]);
     let new_process = Uuid::from_bytes(u128::from(image.last_applied.index + 1).to_be_bytes());
@@ -354,7 +354,8 @@ fn bypass(words: &[&str]) -> Command {
     Command::BypassLinks(bypass)
 }
 
-/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14]`; without `applied` it knows everything.
+/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14]`. Without `applied`, the broker has
+/// applied all metadata.
 fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
     let (mut applied, mut wish) = (u64::MAX, BrokerWish::Serve);
     let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
@@ -456,7 +457,7 @@ fn ids(text: &str) -> Vec<i32> {
     text.split(',').filter(|id| !id.is_empty()).map(number).collect()
 }
 
-/// `NAME`, `#NAME` for its id, `#?` for an id of nobody, `-` for neither, `NAME#` for both.
+/// `NAME`, `#NAME` for its ID, `#?` for an unknown ID, `-` for neither, or `NAME#` for both.
 fn topic_ref(word: &str, image: &MetadataImage) -> TopicRef {
     match (word, word.strip_prefix('#'), word.strip_suffix('#')) {
         ("-", ..) => TopicRef::default(),

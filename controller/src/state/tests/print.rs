@@ -1,4 +1,4 @@
-//! Writes answers, records and images as the scenarios show them.
+//! Formats outcomes, records and images as scenario output.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -139,7 +139,7 @@ fn line<T>(
     }
 }
 
-/// As the scenarios name it.
+/// Formats an ACL in the syntax of the scenarios.
 fn acl(acl: &AclBinding) -> String {
     let AclBinding { resource_type, resource_name, pattern_type, .. } = acl;
     let name = format!("{}:{resource_name}", word(RESOURCE_TYPES, *resource_type));
@@ -157,7 +157,7 @@ fn entity(entity: &QuotaEntity) -> String {
     entity.iter().map(part).collect::<Vec<_>>().join("+")
 }
 
-/// The kinds of the records and how many there are of each.
+/// Formats the number of records of each kind.
 pub(super) fn records(records: &[MetadataRecord]) -> String {
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
     for record in records {

@@ -1,7 +1,7 @@
-//! gzip (RFC 1952), one member after the other, around raw deflate (RFC 1951).
+//! gzip (RFC 1952): a sequence of members that wrap raw deflate (RFC 1951).
 //!
-//! The member's header and trailer are read here, because the inflate context can then be used again: a
-//! context that reads gzip by itself cannot be reset.
+//! Headers and trailers are parsed here so that the inflate context can be reused. A context in gzip mode cannot be
+//! reset.
 
 use std::io::Write;
 
@@ -21,7 +21,7 @@ const RESERVED: u8 = 0xe0;
 
 pub(super) struct Stream<'a> {
     input: &'a [u8],
-    // The checksum of the member that is being read, none between members.
+    // The running checksum of the current member, or `None` between members.
     member: Option<Digest>,
     any: bool,
 }
@@ -35,7 +35,7 @@ impl<'a> Stream<'a> {
         self.input.len()
     }
 
-    /// Puts output at the start of the window and returns how much; 0 at the end.
+    /// Decompresses into the start of the window. Returns the number of bytes, or 0 at the end.
     pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
         let inflate = scratch.inflate.get_or_insert_with(|| Decompress::new(false));
         let window = Scratch::window_of(&mut scratch.window, WINDOW);

@@ -1,19 +1,13 @@
-//! LZ4 frames, as far as Kafka's own reader goes: independent blocks, no dictionary.
+//! The subset of the LZ4 frame format that Kafka supports: independent blocks and no dictionary.
 //!
-//! ```text
-//! 04 22 4d 18   magic
-//! FLG           bits 7-6 version 01, 5 blocks are independent, 4 block checksums, 3 content size,
-//!               2 content checksum, 1-0 reserved
-//! BD            bits 6-4: largest block 4: 64 KiB, 5: 256 KiB, 6: 1 MiB, 7: 4 MiB
-//! content size  8 bytes, if FLG says so
-//! HC            second byte of the xxHash-32 of FLG to here
-//! blocks        int32 length (highest bit: stored), data, xxHash-32 of the data if FLG says so
-//! int32 0       end
-//! xxHash-32     of the output, if FLG says so
-//! ```
+//! ```text\n04 22 4d 18   magic\nFLG           bits 7-6 version 01, 5 blocks are independent, 4 block checksums, 3
+//! content size,\n              2 content checksum, 1-0 reserved\nBD            bits 6-4: largest block 4: 64 KiB, 5:
+//! 256 KiB, 6: 1 MiB, 7: 4 MiB\ncontent size  8 bytes, if set in FLG\nHC            second byte of the xxHash-32 of FLG
+//! to here\nblocks        int32 length (highest bit: stored), data, xxHash-32 of the data if set in FLG\nint32 0
+//! end\nxxHash-32     of the output, if set in FLG\n```
 //!
-//! Integers are little-endian. Frames of linked blocks are refused, as Kafka refuses them: no Java consumer
-//! could read them.
+//! Integers are little-endian. As in Kafka, frames with linked blocks are rejected, because Java consumers cannot read
+//! them.
 
 use std::hash::Hasher;
 
@@ -26,7 +20,7 @@ use crate::records::Compression;
 
 const MAGIC: u32 = 0x184d_2204;
 const STORED: u32 = 0x8000_0000;
-/// The densest sequence gives 255 bytes of output for one byte of input; a few more start a block.
+/// The maximum expansion is 255 bytes of output per input byte, plus some slack at the start of a block.
 const MAX_RATIO: usize = 255;
 const RATIO_SLACK: usize = 64;
 
@@ -78,7 +72,7 @@ impl<'a> Stream<'a> {
         self.input.len()
     }
 
-    /// Puts one block's output at the start of the window and returns how much; 0 at the end.
+    /// Decompresses one block into the start of the window. Returns the number of bytes, or 0 at the end.
     pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
         while !self.finished {
             let field = self.get_u32()?;
@@ -114,7 +108,7 @@ impl<'a> Stream<'a> {
             Scratch::window_of(&mut scratch.window, data.len()).copy_from_slice(data);
             data.len()
         } else {
-            // A small block of a frame with large blocks must not make the window large.
+            // Size the window by the input, so that a small block cannot force a large allocation.
             let most = self.max_block.min(data.len() * MAX_RATIO + RATIO_SLACK);
             let window = Scratch::window_of(&mut scratch.window, most);
             lz4_flex::block::decompress_into(data, window).map_err(|_| corrupt("invalid block"))?

@@ -1,7 +1,7 @@
-//! What decompression keeps between batches, one set per thread.
+//! Per-thread buffers and codec contexts that are reused between batches.
 //!
-//! A set is taken while a batch is decompressed and given back afterwards. Buffers and contexts that an
-//! unusual batch made large are dropped then, so that they do not stay for ever.
+//! They are taken for one batch and returned afterwards. Any that an unusual batch has made large are dropped instead
+//! of cached.
 //!
 //! A batch of a few kilobytes can demand a 128 MiB zstd window, and any number of requests can read it at once. All
 //! large windows of the process therefore share one limit, and a thread waits until its window fits.
@@ -12,12 +12,12 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use flate2::Decompress;
 use zstd::zstd_safe::{CCtx, DCtx};
 
-/// The largest window that is kept: a batch of raw snappy, or an lz4 block of 1 MiB.
+/// The largest window that is cached. It fits a batch of raw snappy or an lz4 block of 1 MiB.
 pub(super) const KEPT_WINDOW: usize = 1024 * 1024;
-/// The largest zstd context that is kept: Java's default level needs 2.3 MiB.
+/// The largest zstd context that is cached. Java's default level needs 2.3 MiB.
 const KEPT_ZSTD: usize = 4 * 1024 * 1024;
 
-/// The total size of the windows above [`KEPT_ZSTD`]. A single larger window is allowed while no other is in use.
+/// The total size of the windows above [`CACHED_ZSTD_MAX`]. A single larger window is allowed while no other is in use.
 const LARGE_WINDOWS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The bytes of all [`Reservation`]s, and the signal that one was released.
@@ -44,7 +44,7 @@ impl Drop for Reservation {
 
 #[derive(Default)]
 pub(super) struct Scratch {
-    /// Initialised output space; grown by `window_of`.
+    /// The initialized output buffer, which `window_of` grows.
     pub(super) window: Vec<u8>,
     pub(super) inflate: Option<Decompress>,
     pub(super) zstd: Option<DCtx<'static>>,
@@ -63,7 +63,7 @@ impl Scratch {
         }
     }
 
-    /// The first `len` bytes of the window, which grows if it must.
+    /// Returns the first `len` bytes of the window, growing it if necessary.
     pub(super) fn window_of(window: &mut Vec<u8>, len: usize) -> &mut [u8] {
         if window.len() < len {
             window.resize(len, 0);
@@ -76,12 +76,12 @@ thread_local! {
     static KEPT: Cell<Option<Scratch>> = const { Cell::new(None) };
 }
 
-/// This thread's set, or a new one if it is in use.
+/// Takes this thread's cached scratch space, or creates a new one if it is in use.
 pub(super) fn take() -> Scratch {
     KEPT.try_with(Cell::take).ok().flatten().unwrap_or_default()
 }
 
-/// Keeps `scratch` for the next batch on this thread.
+/// Caches `scratch` for the next batch on this thread.
 pub(super) fn give_back(mut scratch: Scratch) {
     if scratch.window.len() > KEPT_WINDOW {
         scratch.window = Vec::new();
@@ -93,6 +93,6 @@ pub(super) fn give_back(mut scratch: Scratch) {
         scratch.zstd_compress = None;
     }
     scratch.reservation = None;
-    // While the thread ends there is nothing to give back to.
+    // The thread-local is unavailable while the thread exits.
     let _ = KEPT.try_with(|kept| kept.set(Some(scratch)));
 }

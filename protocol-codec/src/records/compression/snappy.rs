@@ -1,4 +1,4 @@
-//! Snappy: raw, and in the frames of snappy-java, which Kafka's clients write.
+//! Snappy, both raw and in the snappy-java framing that Kafka's clients write.
 //!
 //! ```text
 //! 0x82 "SNAPPY" 0x00   magic
@@ -6,7 +6,7 @@
 //! then, to the end: int32 length, raw snappy of that length
 //! ```
 //!
-//! Integers are big-endian. The magic may come again where a length is expected: outputs were joined.
+//! Integers are big-endian. In concatenated streams, the magic appears again where a length is expected.
 
 use bytes::Buf;
 
@@ -16,7 +16,7 @@ use crate::records::Compression;
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: i32 = 1;
-/// Bytes of input in a frame that we write; snappy-java's default.
+/// Uncompressed size of the frames that are written, which is snappy-java's default.
 const FRAME: usize = 32 * 1024;
 
 pub(super) struct Stream<'a> {
@@ -37,8 +37,8 @@ impl<'a> Stream<'a> {
         self.input.len()
     }
 
-    /// Puts one frame's output at the start of the window and returns how much; 0 at the end. Refuses a
-    /// frame that declares more than `room` before anything is allocated.
+    /// Decompresses one frame into the start of the window. Returns the number of bytes, or 0 at the end. Nothing is
+    /// allocated for a frame that declares more than `remaining` bytes.
     pub(super) fn fill(
         &mut self,
         scratch: &mut Scratch,
@@ -47,7 +47,7 @@ impl<'a> Stream<'a> {
         while let Some(frame) = self.next_frame()? {
             let declared = declared_len(frame)?;
             if declared > room {
-                // The caller turns more than there is room for into the right error.
+                // The caller reports a size above the limit as `TooLarge`.
                 return Ok(declared);
             }
             scratch.reserve(declared);
@@ -92,7 +92,7 @@ fn skip_frame_header(input: &mut &[u8]) -> Result<bool, DecompressError> {
 
 fn declared_len(frame: &[u8]) -> Result<usize, DecompressError> {
     let declared = snap::raw::decompress_len(frame).map_err(|_| corrupt("invalid length"))?;
-    // The densest element is a copy of 64 bytes in 3, so more than 22 times the input is a lie.
+    // The densest element encodes 64 bytes in 3, so valid data expands at most 22 times.
     if declared > frame.len().saturating_mul(22) {
         return Err(corrupt("the declared length is more than the data can hold"));
     }

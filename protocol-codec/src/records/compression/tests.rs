@@ -1,8 +1,8 @@
-//! Round trips, limits and damage of every compression.
+//! Tests of round trips, limits and corrupt input for every codec.
 
 use super::*;
 
-// Text that compresses, with some noise, longer than every window and block.
+// Generates compressible text with some noise.
 fn sample(len: usize) -> Vec<u8> {
     let mut seed = 7_u32;
     (0..len)
@@ -45,7 +45,7 @@ fn every_truncation_is_refused() {
     for kind in [Compression::Gzip, Compression::Lz4, Compression::Snappy, Compression::Zstd] {
         let packed = compressed(kind, &sample(1000));
         for len in 0..packed.len() {
-            // Framed snappy has no end mark: it may be cut before a frame, which the record count tells.
+            // Framed snappy has no end marker, so only the record count reveals a truncation between frames.
             if kind == Compression::Snappy && (16..20).contains(&len) {
                 continue;
             }
@@ -117,7 +117,7 @@ fn lz4_descriptors() {
     {
         assert!(with(flags, block).is_err(), "{flags:#x} {block:#x}");
     }
-    // Checksums and a content size that are announced are not there.
+    // The flags announce checksums or a content size that are missing.
     for flags in [0x70, 0x64, 0x68] {
         assert!(with(flags, 0x40).is_err(), "{flags:#x}");
     }

@@ -1,4 +1,4 @@
-//! zstd frames (RFC 8878), one after the other.
+//! A sequence of zstd frames (RFC 8878).
 
 use zstd::zstd_safe::{
     CCtx, CParameter, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, compress_bound,
@@ -8,16 +8,16 @@ use super::scratch::Scratch;
 use super::{CompressError, DecompressError, WINDOW};
 use crate::records::Compression;
 
-/// The largest window of a frame, as a power of two: 128 MiB, zstd's own default and the limit of every Kafka
-/// client. The memory is not touched before output fills it, so the output budget bounds it too.
+/// Log2 of the largest frame window: 128 MiB, which is zstd's default and the limit of every Kafka client. The memory
+/// is touched only as output fills it, so the output limit bounds it too.
 const MAX_WINDOW_LOG: u32 = 27;
-/// The level of Kafka's `compression.zstd.level` when it is not set.
+/// The default of Kafka's `compression.zstd.level`.
 const DEFAULT_LEVEL: i32 = 3;
 
 pub(super) struct Stream<'a> {
     input: &'a [u8],
     inside_frame: bool,
-    // The window was filled to its end, so the context may hold more.
+    // The last call filled the window, so the context may hold more output.
     more: bool,
 }
 
@@ -34,7 +34,7 @@ impl<'a> Stream<'a> {
         Ok(Self { input, inside_frame: true, more: false })
     }
 
-    /// Puts output at the start of the window and returns how much; 0 at the end.
+    /// Decompresses into the start of the window. Returns the number of bytes, or 0 at the end.
     pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
         let Scratch { window, zstd: Some(context), .. } = scratch else {
             return Err(corrupt("the context is missing"));
@@ -88,6 +88,6 @@ pub(super) fn compress(
             context.compress_stream2(&mut to, &mut from, end)
         });
     super::scratch::give_back(scratch);
-    // Anything but 0 would be bytes for which the bound above left no room.
+    // A non-zero result would mean that the output exceeded `compress_bound`.
     if done == Ok(0) { Ok(()) } else { Err(CompressError::Failed { kind: Compression::Zstd }) }
 }

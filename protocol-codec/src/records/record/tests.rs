@@ -1,4 +1,4 @@
-//! Records read back, and what is malformed.
+//! Tests of reading valid and malformed records.
 
 use super::*;
 
@@ -41,7 +41,7 @@ fn every_truncation_is_an_error() {
     for len in 0..bytes.len() {
         assert!(RecordView::read(&mut &bytes[..len]).is_err(), "{len}");
     }
-    // The same with a length that fits what is left.
+    // Repeat with a length prefix that matches the truncated body.
     for len in 0..BODY.len() {
         let bytes = record(&BODY[..len]);
         assert!(RecordView::read(&mut bytes.as_slice()).is_err(), "{len}");

@@ -1,22 +1,22 @@
-//! What is asked of each record of a produced batch: offset, key, timestamp.
+//! Checks the offset delta, key and timestamp of each record in a produced batch.
 
 use super::plain::Summary;
 use super::{Found, ProduceRules, RecordError, RefusedReason, RefusedRecord};
 use crate::records::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
 use crate::records::stream::Sizes;
 
-/// How many refused records the answer names; the rest are only counted.
+/// Maximum number of rejected records that the response lists. The rest are only counted.
 const MAX_NAMED: usize = 1000;
 
-/// Collects the answers while the records go by.
+/// Accumulates the results of checking each record.
 pub(super) struct RecordCheck {
     index: i32,
     can_renumber: bool,
     is_counted: bool,
     base_timestamp: i64,
-    // The timestamp of all records, where the producer set the batch to append time.
+    // The timestamp of all records, if the producer set `LogAppendTime`.
     batch_timestamp: Option<i64>,
-    // No bounds where the broker sets the time.
+    // Unbounded if the broker sets the timestamps.
     earliest: i64,
     latest: i64,
     create_time: bool,
@@ -58,7 +58,7 @@ impl RecordCheck {
         }
     }
 
-    /// Takes all records at once, if nothing about them needs a closer look.
+    /// Accepts all records at once if the summary shows no problem. Returns whether it did.
     pub(super) fn accept(&mut self, sum: &Summary) -> bool {
         let (Some(min), Some(max)) = (
             self.base_timestamp.checked_add(sum.min_timestamp_delta),
@@ -77,7 +77,7 @@ impl RecordCheck {
         fine
     }
 
-    /// The next record.
+    /// Checks the next record.
     #[inline]
     pub(super) fn record(
         &mut self,
@@ -110,14 +110,14 @@ impl RecordCheck {
         Ok(())
     }
 
-    /// Instead of the records, where they are not looked at: the header's timestamps.
+    /// Checks only the header's timestamps, for a batch whose records are not read.
     pub(super) fn header_only(&mut self, header: &BatchHeader) {
         self.look_closer(0, header.base_timestamp, true);
         self.look_closer(header.last_offset_delta, header.max_timestamp, true);
         self.max_timestamp = header.max_timestamp;
     }
 
-    /// Returns what was found, or the records that were rejected.
+    /// Returns the scan result, or the rejected records.
     pub(super) fn finish(self, sizes: Sizes) -> Result<Found, RecordError> {
         if self.refused.total == 0 {
             let Self { max_timestamp, max_timestamp_delta, is_counted, .. } = self;

@@ -1,7 +1,7 @@
-//! The records of a batch that is not compressed: the hot path of Produce.
+//! Validates the records of an uncompressed batch. This is the hot path of Produce.
 //!
-//! A first walk only sums up and keeps its state in registers. If the sum is not plainly good, a second walk
-//! asks of each record what there is to ask and finds the words for the answer.
+//! The first pass only computes a summary and keeps its state in registers. If the summary shows a possible problem, a
+//! second pass checks each record and builds the error.
 
 use super::RecordError;
 use super::check::RecordCheck;
@@ -10,11 +10,11 @@ use crate::records::record::{MalformedRecord, RecordView};
 use crate::records::stream::{ReadError, RecordShape};
 use crate::records::varint::{read_varint, read_varlong};
 
-/// What is asked of all records at once.
+/// Aggregates over all records of a batch.
 pub(super) struct Summary {
     pub(super) min_timestamp_delta: i64,
     pub(super) max_timestamp_delta: i64,
-    /// Index of the first record with that timestamp.
+    /// Index of the first record with the largest timestamp.
     pub(super) index_of_max: i32,
     pub(super) all_have_keys: bool,
 }
@@ -34,7 +34,7 @@ pub(super) fn check(view: &BatchView<'_>, check: &mut RecordCheck) -> Result<(),
     }
 }
 
-/// `None` if the records are not well-formed or an offset delta is not the index of its record.
+/// Returns `None` if a record is malformed or its offset delta is not its index.
 fn summarize(view: &BatchView<'_>) -> Option<Summary> {
     let mut sum = Summary {
         min_timestamp_delta: i64::MAX,
@@ -58,7 +58,7 @@ fn summarize(view: &BatchView<'_>) -> Option<Summary> {
     input.is_empty().then_some(sum)
 }
 
-/// Checks one record as [`RecordView::read`] does, and keeps no more of it than `summarize` needs.
+/// Checks one record like [`RecordView::read`], but returns only the fields that `summarize` needs.
 #[inline(always)]
 fn skim(input: &mut &[u8]) -> Option<RecordShape> {
     let length = read_varint(input).ok()?;

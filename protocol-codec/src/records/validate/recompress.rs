@@ -1,5 +1,5 @@
-//! Compressing a batch again, for topics whose `compression.type` is not `producer`. Its records then count their
-//! offsets from 0, as in Kafka, however the producer has counted them.
+//! Recompresses a batch for topics whose `compression.type` is not `producer`. As in Kafka, the offset deltas are
+//! renumbered from 0.
 
 use bytes::Bytes;
 
@@ -11,12 +11,11 @@ use crate::records::header::{BATCH_OVERHEAD, BatchHeader, Compression, LOG_OVERH
 use crate::records::record::{MalformedRecord, RecordIter};
 use crate::records::stream::ReadError;
 
-/// Most bytes that are compressed again: they are held in memory for it. A batch of more stays as its producer
-/// compressed it; consumers read it all the same.
+/// Largest decompressed size that is recompressed, because it is held in memory. A larger batch keeps the producer's
+/// codec, which consumers can still read.
 const PLAIN_BYTES_MAX: usize = 128 << 20;
 
-/// The checked batch with the same records in another compression. It is a copy, and its size is compared
-/// with the topic's limit again.
+/// Returns a copy of the validated batch with another codec. Its size is checked against the topic's limit again.
 pub(super) fn recompress(
     mut header: BatchHeader,
     payload: &Bytes,
@@ -25,7 +24,7 @@ pub(super) fn recompress(
     rules: &ProduceRules,
 ) -> Result<ValidatedBatch, RecordError> {
     let from = header.attributes.compression().unwrap_or_default();
-    // What is not compressed any more must fit into the batch as it is.
+    // Uncompressed output must itself fit within `max.message.bytes`.
     let most = if kind == Compression::None { rules.max_message_bytes } else { PLAIN_BYTES_MAX };
     let plain = match decompress(from, payload, most) {
         Err(DecompressError::TooLarge { .. }) if kind != Compression::None && found.is_counted => {
@@ -48,7 +47,7 @@ pub(super) fn recompress(
     Ok(found.batch(header, packed.into()))
 }
 
-/// The same records with the offset deltas 0, 1, 2, ...
+/// Returns the records with the offset deltas 0, 1, 2, ..., renumbering them only if necessary.
 fn counted(plain: Vec<u8>, count: i32) -> Result<Vec<u8>, MalformedRecord> {
     let mut records = RecordIter::new(&plain, count).zip(0..);
     if records.all(|(record, index)| record.is_ok_and(|record| record.offset_delta == index)) {

@@ -52,7 +52,7 @@ pub(super) fn renumber(plain: &[u8], count: i32) -> Result<Vec<u8>, MalformedRec
         let size = usize::try_from(length).map_err(|_| cut)?;
         let (mut body, behind) = rest.split_at_checked(size).ok_or(cut)?;
         rest = behind;
-        // Attributes of records mean nothing; Kafka writes zeros.
+        // Record attributes are unused, and Kafka writes zero.
         body = body.get(1..).ok_or(cut)?;
         let timestamp_delta = read_varlong(&mut body)?;
         read_varint(&mut body)?;

@@ -1,4 +1,4 @@
-//! What a produced batch must satisfy, rule by rule.
+//! Tests of each validation rule for produced batches.
 
 use super::*;
 use crate::records::{Attributes, BATCH_OVERHEAD, BatchBuilder, Header, split_batches};
@@ -22,7 +22,7 @@ fn validate(bytes: &Bytes) -> Result<ValidatedBatch, RecordError> {
     validate_produce(bytes, &ProduceRules::default(), NOW)
 }
 
-// Changes the header of a good batch and repairs the checksum.
+// Changes the header of a valid batch and recomputes the checksum.
 fn with_header(bytes: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = BatchHeader::read(bytes).unwrap();
     change(&mut header);
@@ -30,7 +30,7 @@ fn with_header(bytes: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     [header.to_bytes().as_slice(), &bytes[BATCH_OVERHEAD..]].concat().into()
 }
 
-// A batch around these records, which may be nonsense.
+// Wraps these records, which may be malformed, in a batch.
 fn around(records: &[u8], count: i32, kind: Compression) -> Bytes {
     let mut payload = Vec::new();
     super::super::compression::compress(kind, None, records, &mut payload).unwrap();
@@ -159,10 +159,10 @@ fn exactly_one_batch() {
     let good = filled(builder(Compression::None), 3);
     let joined = |rest: &[u8]| validate(&[good.as_ref(), rest].concat().into());
     assert_eq!(joined(&good).unwrap_err(), RecordError::ManyBatches);
-    // As in Kafka, a batch that is cut is left out...
+    // As in Kafka, a trailing partial batch is ignored...
     assert_eq!(joined(&good[..good.len() - 1]).unwrap().to_bytes(0, -1), good);
     assert_eq!(joined(&[0; 11]).unwrap().to_bytes(0, -1), good);
-    // ...and what can be no batch is not.
+    // ...but trailing bytes with an invalid length are an error.
     assert_eq!(joined(&[0; 12]).unwrap_err().code(), ErrorCode::CorruptMessage);
     assert_eq!(split_batches(good.clone()).count(), 1);
 }
@@ -184,7 +184,7 @@ fn size_and_version_rules() {
     validate_produce(&bytes, &rules, NOW).unwrap();
 }
 
-/// Records "v" with these offset deltas.
+/// Builds a batch of records with these offset deltas.
 fn counting(deltas: &[i8], kind: Compression) -> Bytes {
     let record = |delta: &i8| [14, 0, 0, ((delta << 1) ^ (delta >> 7)) as u8, 1, 2, b'v', 0];
     let records: Vec<u8> = deltas.iter().flat_map(record).collect();
@@ -302,7 +302,7 @@ fn a_producer_does_not_set_append_time() {
         validate_produce(&bytes, &rules, NOW).unwrap_err().code(),
         ErrorCode::InvalidTimestamp
     );
-    // Kafka lets it pass where records have their own time, and turns the bit off.
+    // For a `CreateTime` topic, Kafka accepts the batch and clears the bit.
     let valid = validate(&bytes).unwrap();
     assert_eq!(valid.header().attributes.timestamp_type(), TimestampType::CreateTime);
 }

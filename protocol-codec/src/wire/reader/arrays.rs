@@ -1,24 +1,24 @@
-//! Arrays: their counts, and the room for their elements, come out of the budgets of the message.
+//! Reads arrays, and charges their element counts and memory to the message's budgets.
 
 use super::{MAX_PREALLOCATED, Reader};
 use crate::wire::DecodeError;
 use crate::{StrBytes, Uuid};
 
-/// The methods that read an array of primitive elements, not null and nullable.
+/// Defines the methods that read non-null and nullable arrays of a primitive type.
 macro_rules! arrays {
     ($($name:ident, $nullable:ident: $type:ty = $element:expr;)*) => {$(
-        /// An array that must not be null.
+        /// Reads a non-null array.
         ///
         /// # Errors
-        /// Those of [`Reader::array`].
+        /// See [`Reader::array`].
         pub fn $name(&mut self, flexible: bool) -> Result<Vec<$type>, DecodeError> {
             self.$nullable(flexible)?.ok_or(DecodeError::UnexpectedNull)
         }
 
-        /// An array that may be null.
+        /// Reads a nullable array.
         ///
         /// # Errors
-        /// Those of [`Reader::array`].
+        /// See [`Reader::array`].
         pub fn $nullable(&mut self, flexible: bool) -> Result<Option<Vec<$type>>, DecodeError> {
             self.elements(flexible, |r| $element(r, flexible))
         }
@@ -35,10 +35,10 @@ impl Reader {
         string_array, nullable_string_array: StrBytes = Self::string;
     }
 
-    /// An array of structs that must not be null.
+    /// Reads a non-null array of structs.
     ///
     /// # Errors
-    /// [`DecodeError`] of its count, of the budgets, or of an element.
+    /// The array is null, its count or an element is invalid, or a budget is exceeded.
     pub fn array<T>(
         &mut self,
         flexible: bool,
@@ -48,10 +48,10 @@ impl Reader {
         self.nullable_array(flexible, version, element)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// An array of structs that may be null.
+    /// Reads a nullable array of structs.
     ///
     /// # Errors
-    /// [`DecodeError`] of its count, of the budgets, or of an element.
+    /// The count or an element is invalid, or a budget is exceeded.
     pub fn nullable_array<T>(
         &mut self,
         flexible: bool,
@@ -77,8 +77,7 @@ impl Reader {
         Ok(Some(elements))
     }
 
-    /// The count of an array, which takes its elements out of the budget. Every element has at
-    /// least one byte.
+    /// Reads an array's count and charges it to the element budget. Every element takes at least one byte.
     fn count(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let Some(count) = self.length(flexible)? else { return Ok(None) };
         let remaining = self.remaining();

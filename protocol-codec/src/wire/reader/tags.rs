@@ -1,4 +1,4 @@
-//! Tagged fields (KIP-482): count, then number, size and content of each.
+//! Tagged fields (KIP-482): a count, followed by each field's tag number, size and content.
 
 use super::Reader;
 use crate::wire::DecodeError;
@@ -12,10 +12,10 @@ pub struct Tag {
 }
 
 impl Reader {
-    /// How many tagged fields follow.
+    /// Reads the number of tagged fields.
     ///
     /// # Errors
-    /// [`DecodeError::TooManyTags`], or that of the varint.
+    /// [`DecodeError::TooManyTags`], or the varint is invalid.
     pub fn tag_count(&mut self) -> Result<u32, DecodeError> {
         let count = self.unsigned_varint()?;
         self.tags_left =
@@ -23,28 +23,28 @@ impl Reader {
         Ok(count)
     }
 
-    /// The number and the size of the next tagged field. Its content is read next, or skipped with
-    /// [`Reader::skip_tag`]. The size of a field that is known counts for nothing, as in Kafka.
+    /// Reads the number and size of the next tagged field. Then read its content, or call [`Reader::skip_tag`]. As in
+    /// Kafka, the size of a known field is ignored.
     ///
     /// # Errors
-    /// That of a varint.
+    /// A varint is invalid.
     pub fn tag(&mut self) -> Result<Tag, DecodeError> {
         let number = self.unsigned_varint()?;
         Ok(Tag { number, size: self.unsigned_varint()? })
     }
 
-    /// Skips the content of a tagged field that this version does not know.
+    /// Skips the content of an unknown tagged field.
     ///
     /// # Errors
-    /// [`DecodeError::Truncated`] if the content is not there.
+    /// [`DecodeError::Truncated`].
     pub fn skip_tag(&mut self, tag: Tag) -> Result<(), DecodeError> {
         self.take(tag.size as usize).map(drop)
     }
 
-    /// Skips all tagged fields of a struct that has none of its own.
+    /// Skips all tagged fields of a struct that defines none.
     ///
     /// # Errors
-    /// Those of [`Reader::tag_count`], [`Reader::tag`] and [`Reader::skip_tag`].
+    /// See [`Reader::tag_count`], [`Reader::tag`] and [`Reader::skip_tag`].
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         for _ in 0..self.tag_count()? {
             let tag = self.tag()?;

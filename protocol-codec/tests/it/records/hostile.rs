@@ -1,5 +1,5 @@
-//! Batches that are cut, changed or made up: an error or a batch that can be read, never a panic and never
-//! more memory than the codec's own.
+//! Tests with truncated, modified and random batches. Each must be rejected or readable, without a panic and within the
+//! codec's memory bounds.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -26,7 +26,7 @@ fn validate(bytes: &Bytes) -> Result<Bytes, RecordError> {
     validate_produce(bytes, &lenient(), NOW_MS).map(|valid| valid.to_bytes(0, 0))
 }
 
-/// Everything that reads a batch. What was accepted must be readable to the last record.
+/// Runs every batch reader. A batch that passes validation must be fully readable.
 fn read_all(bytes: &Bytes) {
     let accepted = validate(bytes);
     for batch in split_batches(bytes.clone()).flatten() {
@@ -48,7 +48,7 @@ fn read_all(bytes: &Bytes) {
     }
 }
 
-/// The batches of the golden file that fit a test of every byte, as a producer would send them.
+/// Returns the golden batches that are small enough to test byte by byte, as a producer would send them.
 fn small_batches() -> impl Iterator<Item = Bytes> {
     let small = golden().into_iter().filter(|golden| golden.bytes.len() < 200);
     small.map(|golden| [[0; 8].as_slice(), &golden.bytes[8..]].concat().into())
@@ -70,7 +70,7 @@ fn every_truncation_is_refused() {
             let cut = bytes.slice(..len);
             assert!(validate(&cut).is_err());
             read_all(&cut);
-            // The same with a length that says that this is all.
+            // Repeat with a batch length that matches the truncated size.
             if len >= BATCH_OVERHEAD {
                 let mut shorter = cut.to_vec();
                 shorter[8..12].copy_from_slice(&(len as i32 - 12).to_be_bytes());
@@ -89,7 +89,7 @@ fn every_flipped_bit_is_noticed_by_the_checksum_or_harmless() {
             for bit in 0..8 {
                 let mut flipped = bytes.to_vec();
                 flipped[at] ^= 1 << bit;
-                // Only the leader epoch may be anything: the broker replaces it.
+                // Only the leader epoch may have any value, because the broker replaces it.
                 if !(12..16).contains(&at) {
                     assert!(validate(&flipped.clone().into()).is_err(), "byte {at} bit {bit}");
                 }
@@ -120,19 +120,19 @@ fn numbers_at_their_limits_at_every_position() {
     }
 }
 
-/// Data of a few hundred kilobytes at most that decompress to about a gibibyte, after `prefix`.
+/// Returns at most a few hundred kilobytes that decompress to `prefix` followed by about a gibibyte.
 fn bomb(kind: Compression, prefix: &[u8]) -> Vec<u8> {
     const MIB: usize = 1 << 20;
     let mut packed = Vec::new();
     compress(kind, None, prefix, &mut packed).unwrap();
     let mut piece = Vec::new();
     match kind {
-        // Members and frames may follow each other.
+        // Members and frames can be concatenated.
         Compression::Gzip | Compression::Zstd => {
             compress(kind, None, &vec![0; 64 * MIB], &mut piece).unwrap();
             packed.extend(piece.repeat(16));
         }
-        // Frames without the header in front.
+        // Append frames without another stream header.
         Compression::Snappy => {
             let frame = snap::raw::Encoder::new().compress_vec(&vec![0; 8 * MIB]).unwrap();
             packed.extend_from_slice(&(frame.len() as i32).to_be_bytes());
@@ -140,7 +140,7 @@ fn bomb(kind: Compression, prefix: &[u8]) -> Vec<u8> {
             let start = packed.len() - frame.len() - 4;
             packed.extend_from_within(start..);
         }
-        // One block again and again, between the header and the end mark.
+        // Repeat one block between the header and the end marker.
         Compression::Lz4 => {
             packed.truncate(packed.len() - 4);
             compress(kind, None, &[0; 64 * 1024], &mut piece).unwrap();
@@ -177,7 +177,7 @@ fn bombs_stop_at_the_budget_in_little_memory() {
 
 #[test]
 fn bombs_inside_one_record_stop_at_the_budget_too() {
-    // A record of 2^30 bytes: attributes, deltas, no key, a value that never seems to end.
+    // A record of 2^30 bytes: attributes, deltas, a null key and a huge value.
     let prefix = [0x80, 0x80, 0x80, 0x80, 0x08, 0, 0, 0, 1, 0xe0, 0xff, 0xff, 0xff, 0x07];
     for kind in COMPRESSED {
         let packed = bomb(kind, &prefix);
@@ -231,7 +231,7 @@ fn a_good_batch_is_checked_without_an_allocation() {
         }
         let rules = lenient();
         let check = || validate_produce(&bytes, &rules, NOW_MS).map(|valid| valid.size());
-        // The first one fills this thread's windows and contexts.
+        // The first call fills this thread's cached windows and contexts.
         check().unwrap();
         let (size, peak) = peak_of(check);
         assert_eq!((size.unwrap(), peak), (bytes.len(), 0), "{}", golden.name);

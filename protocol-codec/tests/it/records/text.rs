@@ -1,4 +1,4 @@
-//! The text of batches, as `tests/java/RecordBatches.java` writes it.
+//! Formats batches as text, in the format of `tests/java/RecordBatches.java`.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use protocol_codec::records::{TimestampType, crc32c, split_batches};
 
 const LIMIT: usize = 1 << 20;
 
-/// The text of all batches in `bytes`.
+/// Formats all batches in `bytes`.
 pub(crate) fn of(bytes: &Bytes) -> String {
     let mut text = String::new();
     for batch in split_batches(bytes.clone()) {

@@ -1,4 +1,4 @@
-//! Batches in, batches out: what stays of them, byte by byte.
+//! Byte-level tests of batch filtering.
 
 use bytes::Bytes;
 use protocol_codec::records::control::EndTransactionMarker;
@@ -9,7 +9,7 @@ use super::*;
 const NOW_MS: i64 = 10_000;
 const RETENTION_MS: i64 = 500;
 
-/// What a cleaning knows, and what it has found.
+/// A filter with its inputs.
 struct Bench {
     map: OffsetMap,
     last_records: HashMap<i64, LastRecord>,
@@ -21,7 +21,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// `keys` with their last offsets; the map reaches up to `latest`.
+    /// Maps `keys` to their latest offsets. The mapped range ends at `latest`.
     fn new(keys: &[(&str, i64)], latest: i64) -> Self {
         let mut map = OffsetMap::new(1 << 20, 0.9, 100);
         for (key, offset) in keys {
@@ -51,7 +51,7 @@ impl Bench {
             decompressed_bytes_max: 1 << 20,
         };
         let batch = BatchView::read(batch).unwrap();
-        // What was there before must be left alone.
+        // Existing output must not be modified.
         let mut out = vec![7];
         let done = self.filter.filter(&batch, &rules, &mut self.transactions, &mut out).unwrap();
         assert_eq!(out[0], 7);
@@ -62,7 +62,7 @@ impl Bench {
         (done, Bytes::from(out).slice(1..))
     }
 
-    /// Offsets, timestamps, keys and values of what is left.
+    /// Returns the offsets, timestamps, keys and values of the retained records.
     fn left(&mut self, batch: &Bytes) -> Vec<(i64, i64, String, Option<String>)> {
         let (done, out) = self.run(batch);
         let mut left = Vec::new();
@@ -88,7 +88,7 @@ impl Bench {
     }
 }
 
-/// The header of the batch that was written.
+/// Returns the header of the rewritten batch.
 fn new(done: &Filtered) -> BatchHeader {
     let Left::New(header) = done.left else { panic!("{done:?}") };
     header
@@ -180,7 +180,7 @@ fn a_tombstone_gets_a_horizon_and_goes_when_it_has_passed() {
         let wanted = [record(100, 1000, "a", Some("1")), record(101, 1010, "b", None)];
         assert_eq!(bench.left(&original), wanted);
 
-        // The horizon is set once, and holds up to the last ms.
+        // The horizon is set once, and the tombstone is retained until it is reached.
         bench.now_ms = NOW_MS + RETENTION_MS - 1;
         assert_eq!(bench.run(&once).1, once);
         bench.now_ms += 1;
@@ -233,7 +233,7 @@ fn an_emptied_batch_goes_unless_a_restart_needs_its_sequence() {
     assert_eq!((header.base_timestamp, header.max_timestamp), (NO_TIMESTAMP, 1010));
     assert_eq!(header.attributes.bits(), 0, "nothing is compressed");
     Batch::read(&out).unwrap().view().verify_checksum().unwrap();
-    // It stays like that, and goes when the producer has gone on.
+    // The empty batch is unchanged until it is no longer the producer's last batch.
     assert_eq!(bench.run(&out).0.left, Left::Whole);
     bench.last_records.clear();
     assert!(bench.run(&out).1.is_empty());
@@ -267,20 +267,20 @@ fn aborted_data_goes_and_the_marker_waits_for_its_horizon() {
     let (done, out) = bench.run(&abort);
     assert_eq!((out, done.aborted), (abort.clone(), Some(transaction)));
 
-    // The next cleaning finds the marker alone.
+    // The next cleaning sees only the marker.
     bench.transactions = CleanedTransactions::default();
     let (done, once) = bench.run(&abort);
     assert_eq!(new(&done).base_timestamp, NOW_MS + RETENTION_MS);
     bench.now_ms = NOW_MS + RETENTION_MS;
     assert!(bench.run(&once).1.is_empty());
-    // If it is all that is known of the producer, its header stays.
+    // The header is retained if the marker is the producer's only batch.
     bench.last_records.insert(9, LastRecord { last_data_offset: None, producer_epoch: 0 });
     let header = new(&bench.run(&once).0);
     assert!(header.attributes.is_control() && header.attributes.is_transactional());
     assert_eq!((header.records_count, header.max_timestamp), (0, 900));
 }
 
-/// It lacks them, and has what they ended.
+/// The replica may lack them while still holding the records that they delete or abort.
 #[test]
 fn while_a_replica_is_not_in_sync_tombstones_and_markers_stay() {
     let tombstone = batch(builder().base_offset(200), &[("a", None)]);
@@ -324,7 +324,7 @@ fn damage_is_an_error_and_not_a_shorter_log() {
         let view = BatchView::read(&bytes).unwrap();
         bench.filter.filter(&view, &rules, &mut bench.transactions, &mut Vec::new()).unwrap_err()
     };
-    // One record less, one more, an unknown codec, a record that is too long.
+    // Record count too low, record count too high, unknown codec, record too long.
     assert!(matches!(broken(|b| b[60] = 1), FilterError::Malformed(_)));
     assert!(matches!(broken(|b| b[60] = 3), FilterError::Malformed(_)));
     assert!(matches!(broken(|b| b[22] = 7), FilterError::Decompress(_)));

@@ -1,4 +1,4 @@
-//! Offset checkpoints: one file a log directory, one line `topic partition offset` a partition.
+//! Offset checkpoint files of a log directory, with one `topic partition offset` line per partition.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -10,19 +10,19 @@ use super::{CheckpointError, CheckpointReader, CheckpointWriter};
 use crate::fs::{Fs, read_file, replace_file};
 use crate::topic_partition::{TopicPartition, is_legal_topic_name};
 
-/// Up to where each log is known to be on the disk.
+/// The recovery points: the offset up to which each log has been flushed.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
-/// High watermarks; the broker's replication writes it.
+/// The high watermarks, written by the broker's replication code.
 pub const REPLICATION_CHECKPOINT: &str = "replication-offset-checkpoint";
-/// Start of the logs whose start lies inside of their first segment.
+/// The log start offsets that lie inside a log's first segment.
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
-/// Up to where each compacted log has been cleaned.
+/// The first dirty offset of each compacted log.
 pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
-/// Half a million lines with the longest topic names. A larger file is not a checkpoint.
+/// Enough for half a million lines with the longest topic names.
 const FILE_BYTES_MAX: u64 = 128 << 20;
 
-/// Why a checkpoint file could not be read.
+/// An error reading a checkpoint file.
 #[derive(Debug, Error)]
 pub enum ReadCheckpointError {
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub enum ReadCheckpointError {
     Damaged(#[from] CheckpointError),
 }
 
-/// Content of the file for `offsets`.
+/// Serializes `offsets` as a checkpoint file.
 pub fn encode(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
     let mut writer = CheckpointWriter::new(offsets.len());
     for (partition, offset) in offsets {
@@ -40,7 +40,10 @@ pub fn encode(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
     writer.finish()
 }
 
-/// Reads what [`encode`] or Kafka wrote. The last line of a partition counts.
+/// Parses a file written by [`encode`] or Kafka. The last line for a partition wins.
+///
+/// # Errors
+/// Fails if the header or any line is malformed.
 pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, i64>, CheckpointError> {
     let mut reader = CheckpointReader::new(file)?;
     let mut offsets = HashMap::new();
@@ -59,7 +62,10 @@ fn parse(line: &str) -> Option<(TopicPartition, i64)> {
     words.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
 }
 
-/// The offsets in the checkpoint file `name` of the log directory `dir`; none if it is not there.
+/// Reads the checkpoint `name` in the log directory `dir`. A missing file has no offsets.
+///
+/// # Errors
+/// Fails if the file is unreadable or corrupt.
 pub fn read(
     fs: &dyn Fs,
     dir: &Path,
@@ -72,8 +78,10 @@ pub fn read(
     }
 }
 
-/// Replaces the checkpoint file `name` of the log directory `dir`: after a power cut it has its
-/// old content or this one.
+/// Atomically and durably replaces the checkpoint `name` in the log directory `dir`.
+///
+/// # Errors
+/// Returns any I/O error.
 pub fn write(
     fs: &dyn Fs,
     dir: &Path,

@@ -1,4 +1,4 @@
-//! One directory's names: what readers see, what is on the disk, and the changes between the two.
+//! An in-memory directory: its visible entries, its durable entries, and the changes in between.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::{Survivors, Unsynced};
 pub(super) struct MemDir {
     live: BTreeMap<String, Node>,
     synced: BTreeMap<String, Node>,
-    /// Makes `live` of `synced`, oldest first.
+    /// The changes that turn `synced` into `live`, oldest first.
     changes: Vec<Change>,
 }
 
@@ -23,7 +23,7 @@ pub(super) enum Node {
     File(Arc<MemFile>),
 }
 
-/// A name that was made, removed or, in one step, moved.
+/// The creation, removal or atomic rename of an entry.
 #[derive(Debug)]
 struct Change {
     at: u64,
@@ -52,7 +52,7 @@ impl MemDir {
         self.change(Change { at, removed: Some(name.to_owned()), made: None });
     }
 
-    /// Moves a name within this directory: a power cut leaves the old one or the new one.
+    /// Renames an entry atomically: a power failure leaves either the old or the new name.
     pub(super) fn rename(&mut self, at: u64, from: &str, to: String, node: Node) {
         self.change(Change { at, removed: Some(from.to_owned()), made: Some((to, node)) });
     }
@@ -63,8 +63,7 @@ impl MemDir {
         }
     }
 
-    /// What a power cut leaves of it and of all below it, as a new directory: old handles stay on
-    /// the old files.
+    /// Returns a copy of the tree as a power failure would leave it. Existing handles keep the old files.
     pub(super) fn left(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let mut names = self.synced.clone();
         if !self.changes.is_empty() {

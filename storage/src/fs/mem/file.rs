@@ -1,4 +1,4 @@
-//! One file's bytes: what readers see, what is on the disk, and the changes between the two.
+//! An in-memory file: its visible contents, its durable contents, and the changes in between.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::{Clock, Survivors, Unsynced};
 use crate::fs::File;
 
-/// What a disk writes in one piece.
+/// The unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 #[derive(Debug)]
@@ -23,16 +23,16 @@ pub(super) struct MemFile {
 struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
-    /// Makes `live` of `synced`, oldest first.
+    /// The changes that turn `synced` into `live`, oldest first.
     changes: Vec<Change>,
 }
 
-/// One write, or one new length.
+/// One write or length change.
 #[derive(Debug)]
 struct Change {
     at: u64,
     position: usize,
-    /// Zeros for what a shorter length has cut off.
+    /// The written bytes. For a truncation, zeros for the removed range.
     bytes: Vec<u8>,
     len_before: usize,
     len_after: usize,
@@ -47,7 +47,7 @@ impl MemFile {
         self.content.lock().live.len() as u64
     }
 
-    /// What a power cut leaves of it, as a new file.
+    /// Returns a copy of the file as a power failure would leave it.
     pub(super) fn left(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let left = self.content.lock().left(path, survivors);
         let content = Content { live: left.clone(), synced: left, changes: Vec::new() };
@@ -116,7 +116,7 @@ impl Content {
 }
 
 impl Change {
-    /// Writes that part of it that lies in `range` and in `target`.
+    /// Applies the part of the change that lies within both `range` and `target`.
     fn apply(&self, target: &mut [u8], range: std::ops::Range<usize>) {
         let start = self.position.max(range.start);
         let end = (self.position + self.bytes.len()).min(range.end).min(target.len());

@@ -1,43 +1,43 @@
-//! Power cuts: what of the unsynced changes a disk has done when its power goes.
+//! Power failure models: which unsynced changes have reached the disk.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use super::MemFs;
 
-/// What a power cut asks about. Its changes since the last sync come with it, oldest first.
+/// A unit of state whose unsynced changes survive a power failure independently of other units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced<'a> {
-    /// 512 bytes of a file: a disk writes them in one piece, and each such piece when it likes.
+    /// A 512-byte sector of a file. Each is written atomically, but in any order.
     Sector { file: &'a Path, position: u64 },
-    /// The length of a file. It may get to the disk before the bytes do: they are zeros then.
+    /// The length of a file. If it reaches the disk before the data, the data reads as zeros.
     Length { file: &'a Path },
-    /// Names of a directory that were made, removed or replaced. All file systems with a journal
-    /// do this in order.
+    /// The entries of a directory. Journaling file systems persist these changes in order.
     Names { dir: &'a Path },
 }
 
-/// Says how many of the changes the disk has done, the oldest first. The numbers are when they
-/// were asked for, in the order of all changes of this file system.
+/// A callback that returns how many of a unit's changes reached the disk, oldest first. It receives the logical time of
+/// each change.
 pub type Survivors<'a> = dyn FnMut(Unsynced<'_>, &[u64]) -> usize + 'a;
 
-/// A disk's way with what it was not told to sync.
+/// A model of how a disk persists unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PowerCut {
-    /// Nothing of it was done: what a cleared page cache leaves.
+    /// All unsynced changes are lost, as if the page cache were dropped.
     NothingUnsynced,
-    /// It was done in order up to some moment; the write at that moment is torn.
+    /// Changes persist in order up to some point, where a write may be torn.
     InOrder,
-    /// Each sector and each length for itself, in any order; the names of each directory in their
-    /// order, but independent of all else.
+    /// Sectors and lengths persist independently, in any order. Each directory's changes persist in order,
+    /// independently of everything else.
     AnyOrder,
 }
 
 impl PowerCut {
+    /// All models.
     pub const ALL: [Self; 3] = [Self::NothingUnsynced, Self::InOrder, Self::AnyOrder];
 }
 
-/// Numbers that look random and are the same for the same seed (SplitMix64).
+/// A seeded pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
 struct Dice(u64);
 
@@ -50,20 +50,20 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number from 0 to `max`.
+    /// Returns a number in `0..=max`.
     fn up_to(&mut self, max: u64) -> u64 {
         self.next() % (max + 1)
     }
 }
 
 impl MemFs {
-    /// Cuts the power of a disk of this kind; the same seed leaves the same.
+    /// Simulates a power failure of this kind. The result is deterministic for a given seed.
     pub fn cut_power(&self, kind: PowerCut, seed: u64) {
         let mut dice = Dice(seed);
         match kind {
             PowerCut::NothingUnsynced => self.cut_power_keeping(&mut |_, _| 0),
             PowerCut::InOrder => {
-                // Near the end mostly: what is older has been synced.
+                // Prefer recent points, because older changes are usually synced.
                 let now = self.clock.now();
                 let reach = 1 << dice.up_to(8);
                 let until = now - dice.up_to(now.min(reach));
@@ -85,7 +85,7 @@ fn in_order(times: &[u64], until: u64, dice: &mut Dice) -> usize {
     done + usize::from(is_torn && dice.up_to(1) == 1)
 }
 
-/// Some files are written back at once and some late, so each has its own share.
+/// Gives each file its own survival probability, because some are written back early and others late.
 fn any_order(
     what: Unsynced<'_>,
     times: &[u64],
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use crate::fs::{Fs, OpenMode, read_file, write_all_at};
 
-    /// Three sectors of ones, synced, and over them twos and threes that are not.
+    /// Returns a file with three synced sectors of ones, overwritten by unsynced twos and threes.
     fn overwritten() -> MemFs {
         let fs = MemFs::new();
         let file = fs.open(Path::new("/f"), OpenMode::Create).unwrap();
@@ -142,7 +142,7 @@ mod tests {
     fn a_disk_that_writes_in_order_tears_one_write_at_most() {
         let left = left_by(PowerCut::InOrder);
         for bytes in &left {
-            // Either nothing of the second write is there, or all of the first.
+            // If any of the second write survived, all of the first did.
             let second = bytes.get(1024..).unwrap().contains(&3) || bytes.len() > 1536;
             assert!(!second || bytes[256] == 2 && bytes[512] == 2, "{bytes:?}");
         }
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn a_disk_that_writes_in_any_order_leaves_every_mixture_of_sectors() {
         let left = left_by(PowerCut::AnyOrder);
-        // Sector 0 has two versions, 1 has two, 2 has three, then two lengths with or without
-        // bytes behind the old end: (2 * 2 * 3) * (1 + 2).
+        // Sectors 0, 1 and 2 have 2, 2 and 3 versions. The length is either the old one, or the new one with or without
+        // its data: (2 * 2 * 3) * (1 + 2).
         assert_eq!(left.len(), 36);
         assert!(left.iter().any(|bytes| bytes.len() == 2048 && bytes[1536..] == [0; 512]));
     }

@@ -1,4 +1,4 @@
-//! What readers see, and what a crash leaves.
+//! Tests of the visible state of `MemFs` and of its state after a crash.
 
 use std::io::IoSlice;
 

@@ -15,6 +15,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(2);
 pub struct IoMutex<T>(Mutex<T>);
 
 impl<T> IoMutex<T> {
+    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         Self(Mutex::new(value))
     }

@@ -1,4 +1,4 @@
-//! Logs and snapshots as Kafka lays them out, and what is damaged or missing in them.
+//! Tests with intact, corrupt and incomplete KRaft logs and snapshots.
 
 use std::io::IoSlice;
 
@@ -12,7 +12,7 @@ use crate::fs::{MemFs, OpenMode, write_all_at};
 
 const DIR: &str = "/logs/__cluster_metadata-0";
 
-/// A batch at this offset, in epoch 7.
+/// Builds a batch at this offset, in epoch 7.
 fn placed(builder: BatchBuilder, base_offset: i64) -> Vec<u8> {
     let mut bytes = builder.build().unwrap().to_vec();
     bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -86,7 +86,7 @@ fn the_newest_snapshot_comes_first_and_the_log_goes_on_at_its_end() {
     let old = ("00000000000000000002-0000000001.checkpoint", snapshot(10));
     let new = ("00000000000000000003-0000000001.checkpoint", snapshot(20));
     let unfinished = ("00000000000000000009-0000000001.checkpoint.part", snapshot(30));
-    // The second record of the batch at offset 2 is the first that the snapshot has not.
+    // Offset 3, in the middle of a batch, is the first record after the snapshot.
     let bytes = [data(0, &[1, 2]), data(2, &[3, 4]), data(4, &[5])].concat();
     let log = read(&[old, new, unfinished, (LOG, bytes)]).unwrap();
     assert_eq!(levels(&log), [20, 4, 5]);

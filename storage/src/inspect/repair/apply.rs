@@ -1,4 +1,4 @@
-//! Doing it, in an order that a crash may interrupt anywhere.
+//! Applies a repair plan in a crash-safe order.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,9 +27,9 @@ pub(super) fn apply(
     if partitions.is_empty() && files.is_empty() {
         return Ok(());
     }
-    // A start has to look at the logs again.
+    // Force a recovery at the next startup.
     clean_shutdown::remove(fs, dir).map_err(failed)?;
-    // A repair can remove records, so the next start must not count as clean.
+    // A repair can remove records, so the last shutdown must not count as clean.
     let marker = dir.join(RUNNING_MARKER_FILE);
     if fs.exists(&marker).map_err(failed)? {
         remove(fs, &marker)?;
@@ -47,7 +47,7 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Nothing behind the new end of a log counts as durable any more.
+/// Lowers the recovery points to the new log end offsets.
 fn lower_recovery_points(
     fs: &dyn Fs,
     dir: &Path,
@@ -73,7 +73,7 @@ fn lower_recovery_points(
     offsets::write(fs, dir, RECOVERY_POINT_CHECKPOINT, &known)
 }
 
-/// No checkpoint speaks of a partition any more whose folder is missing.
+/// Removes the partitions whose directory is missing from all checkpoints.
 fn forget_missing(fs: &dyn Fs, dir: &Path, partitions: &[PartitionRepair]) -> io::Result<()> {
     let is_missing = |partition: &TopicPartition| {
         partitions.iter().any(|repair| {
@@ -130,7 +130,7 @@ fn apply_cut(fs: &dyn Fs, dir: &Path, cut: &Cut) -> Result<Vec<PathBuf>, RepairE
     fs.sync_dir(dir).map_err(at(dir))?;
     let cut_off = file.set_len(cut.position).and_then(|()| file.sync_data());
     cut_off.map_err(at(&cut.segment))?;
-    // What speaks of bytes that are gone is made anew.
+    // Delete the files that describe the removed bytes. They are rebuilt at startup.
     remove(fs, &dir.join(SEALED_SUMS_FILE))?;
     remove(fs, &dir.join(SAVED_FILE))?;
     for log in cut.later.iter().chain([&cut.segment]) {

@@ -1,4 +1,4 @@
-//! What would be done. Reads only.
+//! Computes a repair plan without modifying anything.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -23,17 +23,17 @@ pub(super) struct Plan {
     pub(super) left: Vec<Damage>,
 }
 
-/// What was found in one partition.
+/// The problems found in one partition.
 #[derive(Debug, Default)]
 struct Found {
-    /// The first damage of the log, by segment and position.
+    /// The segment base offset, position and description of the log's first corruption.
     damage: Option<(i64, u64, String)>,
     files: Vec<Removal>,
 }
 
 pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
     let failed = |source| RepairError::Io { path: dir.to_owned(), source };
-    // The files as they will be once the journal is written back.
+    // View the files as they will be after journal replay.
     let Pending { fs: restored, durable_ends, .. } = Pending::look(fs, dir)?;
     let entries = fs.list(dir).map_err(failed)?;
     let report = verify::verify(fs, dir, Options::default(), &mut |_| {}).map_err(failed)?;
@@ -73,13 +73,13 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
     Ok(plan)
 }
 
-/// What the directory's checkpoints say, and the journal.
+/// The offsets from the directory's checkpoints and journal.
 struct Known<'a> {
     recovery_points: &'a HashMap<TopicPartition, i64>,
     log_starts: &'a HashMap<TopicPartition, i64>,
 }
 
-/// Puts a damage where it belongs, by what helps.
+/// Assigns a problem to its part of the plan, according to its remedy.
 fn sort_in(dir: &Path, damage: Damage, found: &mut BTreeMap<PathBuf, Found>, plan: &mut Plan) {
     let Damage { file, position, what, remedy } = &damage;
     let parent = file.parent().unwrap_or(dir).to_owned();
@@ -95,7 +95,7 @@ fn sort_in(dir: &Path, damage: Damage, found: &mut BTreeMap<PathBuf, Found>, pla
                         *known = Some(here);
                     }
                 }
-                // The recovery point is looked at with its partition.
+                // `plan_partition` checks the recovery point.
                 (None, _) if parent == dir => {}
                 _ => plan.left.push(damage),
             }
@@ -183,13 +183,13 @@ fn cut(
     let mut bytes = fs.metadata(&segment).map_err(failed)?.len.saturating_sub(position);
     let offset = match walk_to(fs, &segment, position)? {
         Some(offset) => offset,
-        // Nothing of it is good: the log ends with the segment before it.
+        // The segment has no valid batch, so the log ends with the previous segment.
         None => match bases.iter().rev().find(|other| **other < base) {
             Some(before) => walk_from(fs, &path(dir, *before, LOG_SUFFIX), 0)?.unwrap_or(*before),
             None => base,
         },
     };
-    // As far as headers tell that were not damaged.
+    // Estimate the lost range from the headers that are still readable.
     let mut lost_end = recovery_point.max(walk_from(fs, &segment, position)?.unwrap_or(offset));
     let mut later = Vec::new();
     for other in bases.iter().filter(|other| **other > base) {
@@ -202,12 +202,12 @@ fn cut(
     Ok(Cut { offset, segment, position, why, later, bytes, lost })
 }
 
-/// The offset after the last batch before `position`.
+/// Returns the offset after the last batch before `position`.
 fn walk_to(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<i64>, RepairError> {
     walk(fs, log, 0, position)
 }
 
-/// The offset after the last batch that can be reached from `position` on.
+/// Returns the offset after the last batch that is reachable from `position`.
 fn walk_from(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<i64>, RepairError> {
     walk(fs, log, position, u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Tests of `repair` on the file system in memory: what it would do, does, and leaves behind.
+//! Tests of planning and applying repairs on the in-memory file system.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ fn append(log: &Arc<Log>, records: usize) -> i64 {
     log.lead_alone(0).append_as_leader(&batch, 0, RequiredAcks::All, 0).unwrap().base_offset
 }
 
-/// Three segments of four batches of two records, all of it durable, stopped cleanly.
+/// Returns a cleanly shut down log with three segments of four batches of two records.
 fn stopped() -> (MemFs, Arc<dyn Fs>) {
     let mem = MemFs::new();
     let fs: Arc<dyn Fs> = Arc::new(mem.clone());
@@ -75,7 +75,7 @@ fn overwrite(mem: &MemFs, path: &str, position: u64, bytes: &[u8]) {
     file.sync_data().unwrap();
 }
 
-/// All files below the log directory, but for its lock.
+/// Returns all files below the log directory except the lock file.
 fn everything(mem: &MemFs) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
     for dir in ["/logs", FOLDER] {
@@ -100,7 +100,7 @@ fn apply(repair: &Repair) -> Vec<PathBuf> {
     kept
 }
 
-/// Damages the second batch of the second segment.
+/// Corrupts the second batch of the second segment.
 fn damage(mem: &MemFs) -> u64 {
     let position = size_of_batch(mem);
     overwrite(mem, SECOND, position + 70, b"!");
@@ -159,7 +159,7 @@ fn a_damaged_log_is_cut_and_what_is_cut_is_kept() {
 
 #[test]
 fn a_log_that_is_too_short_or_gone_goes_on_without_what_is_lost() {
-    // Cut at a batch's end: nothing is damaged, but for the promise.
+    // Truncate at a batch boundary: no batch is corrupt, but the log ends below its recovery point.
     let (mem, fs) = stopped();
     let last = Path::new("/logs/orders-0/00000000000000000016.log");
     let short = 2 * size_of_batch(&mem);

@@ -1,4 +1,4 @@
-//! Tests of the sums of sealed files and of the pass over them. The thread itself only waits.
+//! Tests of checksumming and scrubbing, without the scrubber's timer.
 
 use std::path::Path;
 
@@ -51,7 +51,7 @@ fn append(log: &Arc<Log>, batches: usize) {
     }
 }
 
-/// Appends ten batches to each of `segments` new segments; the last one stays open.
+/// Appends ten batches to each of `segments` new segments. The last one remains active.
 fn append_segments(log: &Arc<Log>, segments: usize) {
     for _ in 0..segments {
         log.roll().unwrap();
@@ -106,7 +106,7 @@ fn a_truncation_forgets_what_it_changes_before_it_does() {
     assert!(scrub(&manager).sum_what_is_due());
     assert!(log.cut_to(15).unwrap());
     assert_eq!(lines(&fs), names(&[0]));
-    // The segment is written again, sealed again, and summed up again.
+    // The segment is appended to, sealed and checksummed again.
     append(&log, 3);
     append_segments(&log, 1);
     assert!(is_fine(&fs));
@@ -124,7 +124,7 @@ fn the_last_segment_has_no_sums_after_a_start() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 2);
-    // Rolled, but nothing is written to the new one: after a restart the old one goes on.
+    // The new segment stays empty, so the previous one becomes active again after a restart.
     log.roll().unwrap();
     log.flush().unwrap();
     assert!(scrub(&manager).sum_what_is_due());
@@ -148,7 +148,7 @@ fn a_pass_finds_damage_once_and_leaves_it() {
     assert!(scrub.sum_what_is_due());
     scrub.pass();
     assert_eq!(manager.damaged_files(), 0);
-    // The base offset of a batch, which Kafka's checksum does not cover, and an index.
+    // Corrupt a base offset, which the batch CRC does not cover, and an index.
     flip(&fs, "00000000000000000010.log", 7);
     flip(&fs, "00000000000000000020.index", 3);
     for _ in 0..2 {
@@ -156,7 +156,7 @@ fn a_pass_finds_damage_once_and_leaves_it() {
         assert_eq!(manager.damaged_files(), 2);
     }
     assert_eq!(lines(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
-    // Retention removes the damaged segment: nothing is damaged any more.
+    // Retention deletes the corrupt segments.
     log.delete_records_before(30).unwrap();
     log.delete_old_segments(0).unwrap();
     scrub.pass();
@@ -182,7 +182,7 @@ fn a_stopped_scrub_ends_at_once() {
     append_segments(&log, 3);
     let mut scrub = scrub(&manager);
     assert!(scrub.sum_what_is_due());
-    // A byte a second: only the stop can end this pass.
+    // At one byte per second, only the stop signal can end this pass.
     scrub.config.bytes_per_second = 1;
     flip(&fs, "00000000000000000000.log", 100);
     let stop = Arc::clone(&scrub.stop);
@@ -227,7 +227,7 @@ fn a_compaction_keeps_the_sums_true() {
 
     let cleaned = manager.clean_now(log.topic_partition(), &Clock);
     assert!(cleaned.is_some_and(|stats| stats.end_offset == 6));
-    // The lines went before the files did; those of the new segment come with the next look.
+    // The old entries were removed before the files. The new segment is checksummed on the next tick.
     assert!(lines(&fs).is_empty());
     assert!(is_fine(&fs));
     assert!(scrub(&manager).sum_what_is_due());

@@ -1,4 +1,4 @@
-//! A log directory: its small files, its checkpoints, and one partition after another.
+//! Verifies a log directory: its small files, its checkpoints and each partition.
 
 use std::collections::HashMap;
 use std::io;
@@ -25,7 +25,7 @@ pub(super) struct Checkpoints {
     log_starts: Offsets,
     high_watermarks: Offsets,
     cleaned: Offsets,
-    /// What the journal knows to be durable.
+    /// The durable end offsets according to the journal.
     pub(super) journal_ends: Offsets,
     is_clean: bool,
 }
@@ -53,7 +53,8 @@ impl Checkpoints {
         }
     }
 
-    /// Beside a running broker a new partition's folder may come after the names were listed.
+    /// Reports checkpointed partitions that have no directory. Skipped for a running broker, which may have created the
+    /// directory after the listing.
     fn missing_folders(
         &self,
         dir: &Path,
@@ -108,7 +109,7 @@ pub(super) fn verify(
     let mut set_aside = 0;
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         match TopicPartition::from_dir_name(&entry.name) {
-            // Our own metadata is no log of ours: the command has the controller look at it.
+            // The metadata directory is not a log. The command verifies it through the controller crate.
             Some(_) if entry.name == crate::data_dirs::METADATA_FOLDER => {}
             Some(partition) => folders.push((partition, dir.join(&entry.name))),
             None => set_aside += u64::from(is_set_aside(&entry.name)),
@@ -142,8 +143,7 @@ fn is_set_aside(name: &str) -> bool {
     ["-delete", "-stray", "-future"].iter().any(|end| suffix.ends_with(end))
 }
 
-/// All partitions of a topic in this directory name the same topic id. With a flipped bit it is
-/// still a well-formed id.
+/// Checks that all partitions of a topic have the same topic ID. An ID with a flipped bit is still well-formed.
 fn one_id_a_topic(
     fs: &dyn Fs,
     folders: &[(TopicPartition, std::path::PathBuf)],
@@ -151,7 +151,7 @@ fn one_id_a_topic(
 ) {
     let mut ids: HashMap<&str, HashMap<Uuid, Vec<&Path>>> = HashMap::new();
     for (partition, folder) in folders {
-        // A damaged file was reported with its partition.
+        // A corrupt file has already been reported with its partition.
         if let Ok(Some(id)) = crate::files::partition_metadata::read(fs, folder) {
             ids.entry(&partition.topic).or_default().entry(id).or_default().push(folder);
         }
@@ -173,7 +173,7 @@ fn one_id_a_topic(
     }
 }
 
-/// Whether a file that was listed may be gone by now.
+/// Returns whether the error means that a listed file has since been deleted.
 pub(super) fn is_gone(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
 }

@@ -1,7 +1,7 @@
-//! Offset index and time index against the batches of their segment.
+//! Verifies the offset index and the time index against the batches of their segment.
 //!
-//! Both are walked beside the log, one entry and one batch at a time. Only the first damage of a
-//! file is reported: the remedy is for the whole of it.
+//! Each index is read in step with the log. Only its first corruption is reported, because the remedy replaces the
+//! whole file.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,17 +12,16 @@ use super::report::{Remedy, Report};
 use crate::fs::Fs;
 use crate::inspect::rows::{Row, RowKind, Rows};
 
-/// How an index of a segment may be.
+/// The irregularities that are acceptable in a segment's index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tolerance {
-    /// The segment may be written to, or be about to be sealed: it may have no index file, or one
-    /// with room at its end.
+    /// The segment is active or about to be sealed, so its index may be missing or preallocated.
     pub(super) is_unsealed: bool,
-    /// Entries may point behind the end: the log was not stopped cleanly, or grows.
+    /// Entries may point past the end of the log, because it is growing or the shutdown was unclean.
     pub(super) may_be_ahead: bool,
 }
 
-/// One index file on its way to being checked.
+/// The state of verifying one index file.
 #[derive(Debug)]
 pub(super) struct IndexCheck {
     path: PathBuf,
@@ -33,13 +32,13 @@ pub(super) struct IndexCheck {
     damage: Option<(Option<u64>, String)>,
 }
 
-/// What its entries have to fulfil.
+/// The validation state for each kind of index.
 #[derive(Debug)]
 enum Rule {
     Offsets {
         last: Option<(i64, u32)>,
-        /// An entry that stands for several batches which were appended at once, as older Kafkas
-        /// wrote them: where the last one ends.
+        /// The position and offset of an entry that covers several batches appended together, as older Kafka versions
+        /// wrote them, until the last of these batches is seen.
         pending: Option<(u64, i64)>,
     },
     Times {
@@ -89,7 +88,7 @@ impl IndexCheck {
         check
     }
 
-    /// Shows the next batch.
+    /// Checks the entries that refer to the next batch.
     pub(super) fn batch(&mut self, position: u64, header: &BatchHeader) {
         if let Rule::Times { max_timestamp, .. } = &mut self.rule {
             *max_timestamp = header.max_timestamp.max(*max_timestamp);
@@ -133,7 +132,7 @@ impl IndexCheck {
         }
     }
 
-    /// The log has ended. Returns whether the index is fine, and reports if it is not.
+    /// Finishes at the end of the segment. Reports any corruption and returns whether the index is valid.
     pub(super) fn finish(mut self, report: &mut Report) -> bool {
         if let Rule::Offsets { pending: Some((at, offset)), .. } = self.rule
             && !self.tolerance.may_be_ahead
@@ -173,7 +172,7 @@ impl IndexCheck {
         }
     }
 
-    /// Whether the rest of the file is room for more entries.
+    /// Returns whether the rest of the file is preallocated space.
     fn is_padding(&mut self, at: u64, row: Row) -> bool {
         let looks_so =
             matches!(row, Row::Offset { position: 0, .. } | Row::Time { timestamp: 0, .. });
@@ -182,7 +181,7 @@ impl IndexCheck {
     }
 }
 
-/// Whether an entry has to be looked at before the batch behind this one comes.
+/// Returns whether the entry refers to this batch or an earlier one.
 fn is_due(row: Row, position: u64, header: &BatchHeader) -> bool {
     match row {
         Row::Offset { position: at, .. } => u64::from(at) <= position,

@@ -1,4 +1,4 @@
-//! One partition: its row of segments, and the small files beside them.
+//! Verifies one partition: its segments and its small files.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,14 +25,14 @@ use crate::log::producer_state::snapshot;
 
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
-/// Bytes of the `.log` files of a partition.
+/// Returns the total size of a partition's `.log` files.
 pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
     let entries = fs.list(dir).unwrap_or_default();
     let logs = entries.iter().filter(|entry| base_offset(&entry.name, LOG_SUFFIX).is_some());
     logs.filter_map(|entry| fs.metadata(&dir.join(&entry.name)).ok()).map(|found| found.len).sum()
 }
 
-/// Verifies one partition. Beside a running broker what it finds must be found twice.
+/// Verifies one partition. With a running broker, only problems found in two passes are reported.
 pub(super) fn verify(
     fs: &dyn Fs,
     dir: &Path,
@@ -69,7 +69,7 @@ fn look(
     let mut report = Report { partitions: 1, ..Report::default() };
     let entries = match fs.list(dir) {
         Ok(entries) => entries,
-        // Deleted meanwhile.
+        // The partition was deleted concurrently.
         Err(error) if is_gone(&error) => return Report::default(),
         Err(error) => {
             report.damage(dir, None, Remedy::RestoreFile, format!("it cannot be listed: {error}"));
@@ -82,7 +82,7 @@ fn look(
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         let dir = dir.display();
         report.note(format!("{dir}: a compaction was interrupted; the next startup finishes it"));
-        // Which offsets it has taken is not known here.
+        // The offsets that it removed are unknown.
         facts.compacted_up_to = Some(i64::MAX);
     }
     let sums = read_sums(fs, dir, &mut report);
@@ -140,7 +140,7 @@ fn read_sums(fs: &dyn Fs, dir: &Path, report: &mut Report) -> SealedSums {
     }
 }
 
-/// The epochs; none if there is no file or it is damaged.
+/// Reads the leader epochs. Returns an empty cache if the file is missing or corrupt.
 fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut Report) -> LeaderEpochCache {
     let file = dir.join(LEADER_EPOCH_CHECKPOINT);
     let damage = match read_file(fs, &file, EPOCHS_BYTES_MAX) {
@@ -156,8 +156,8 @@ fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut Report) -> LeaderEpochCache
     LeaderEpochCache::new()
 }
 
-/// A segment of which everything is left but its log: its indexes, or its sums. Before the first
-/// segment they are leftovers of a deletion.
+/// Reports segments that have indexes or checksums but no `.log` file. Those before the first segment are leftovers of
+/// a deletion.
 fn missing_logs(dir: &Path, names: &[&str], bases: &[i64], sums: &SealedSums, report: &mut Report) {
     let Some(first) = bases.first() else { return };
     let of_index = |name: &&str| match FileKind::of(name) {
@@ -174,7 +174,7 @@ fn missing_logs(dir: &Path, names: &[&str], bases: &[i64], sums: &SealedSums, re
     }
 }
 
-/// What the directory's checkpoints and the epochs say of this log lies within it.
+/// Checks that the checkpointed offsets and the leader epochs lie within the log.
 fn check_range(
     dir: &Path,
     partition: &TopicPartition,
@@ -191,7 +191,7 @@ fn check_range(
             report.damage(&parent.join(name), None, remedy, what);
         }
     };
-    // What was on the disk once must be there; the others only where nothing is to be cut off.
+    // Durable offsets must always exist. The others may exceed the end after an unclean shutdown.
     check(facts.recovery_point, RECOVERY_POINT_CHECKPOINT, Remedy::RepairLog, true);
     check(facts.journal_end, JOURNAL_FILE, Remedy::RepairLog, true);
     check(facts.log_start, LOG_START_CHECKPOINT, Remedy::EditLogStart, true);
@@ -207,7 +207,7 @@ fn check_range(
     }
 }
 
-/// The first segment is there: when the beginning of a log is deleted, its epochs go with it.
+/// Checks that the first segment is not missing. Deleting a log's prefix also deletes its epochs.
 fn check_start(dir: &Path, first: i64, epochs: &LeaderEpochCache, report: &mut Report) {
     let known = epochs.entries().first().map_or(first, |entry| entry.start_offset);
     if known < first {
@@ -264,7 +264,7 @@ fn check_snapshot(fs: &dyn Fs, file: &Path, offset: i64, end: Option<i64>) -> Fo
     Ok(())
 }
 
-/// The batches of a metadata snapshot, by their checksums.
+/// Verifies the batch checksums of a metadata snapshot.
 fn check_batches(fs: &dyn Fs, file: &Path) -> Found {
     let mut reader = BatchReader::open(fs, file).map_err(|error| (None, error.to_string()))?;
     loop {

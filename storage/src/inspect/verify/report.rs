@@ -1,49 +1,49 @@
-//! What was found.
+//! The result of a verification: corruptions and their remedies.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Something that is not as it was written.
+/// A corrupt, inconsistent or missing file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub file: PathBuf,
-    /// Where in the file, if that is known.
+    /// The byte position in the file, if known.
     pub position: Option<u64>,
     pub what: String,
     pub remedy: Remedy,
 }
 
-/// What helps.
+/// The recommended fix for a [`Corruption`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// An unfinished write at the end of a log that was not stopped cleanly.
+    /// A torn write after an unclean shutdown, which recovery truncates.
     NextStart,
-    /// Records are lost, or may be.
+    /// Records are or may be lost.
     RepairLog,
-    /// The file is derived from the log.
+    /// The index can be rebuilt from the log.
     DeleteIndex,
-    /// Without its file nothing counts as aborted, unless the other indexes are missing too.
+    /// A missing transaction index means that nothing was aborted, unless the other indexes are missing too.
     DeleteIndexes,
-    /// An older snapshot and the log take its place.
+    /// The producer state can be rebuilt from an older snapshot and the log.
     DeleteSnapshot,
-    /// Epochs are read from the batches again.
+    /// The leader epochs can be rebuilt from the batches.
     DeleteEpochs,
     DeleteSums,
-    /// The offset of this checkpoint is only a shortcut.
+    /// The checkpoint is only an optimization.
     DeleteCheckpoint,
-    /// Deleted records may show again without it.
+    /// Deleting the log start offset checkpoint could expose deleted records.
     EditLogStart,
-    /// The metadata knows the topic's id.
+    /// The topic ID is also in the cluster metadata.
     DeletePartitionMetadata,
     RestoreFile,
-    /// It may hold the only copy of acknowledged records.
+    /// The journal may hold the only copy of acknowledged records.
     RestoreJournal,
-    /// It lies nowhere else, and its files only fit each other.
+    /// The metadata has no other local copy, and its files must be restored together.
     RestoreMetadata,
 }
 
 impl Remedy {
-    /// Stable names for `--json`.
+    /// Returns the stable name used by `--json`.
     pub fn name(self) -> &'static str {
         match self {
             Self::NextStart => "next-start",
@@ -113,23 +113,24 @@ impl fmt::Display for Damage {
     }
 }
 
-/// All that `verify` has seen.
+/// The totals and findings of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     pub partitions: u64,
     pub segments: u64,
     pub batches: u64,
     pub records: u64,
-    /// Bytes of the `.log` files.
+    /// Total size of the `.log` files.
     pub bytes: u64,
-    /// Files whose size and CRC were compared with `barnabas-sealed`.
+    /// Number of files whose size and CRC were compared with `barnabas-sealed`.
     pub sums_compared: u64,
     pub damages: Vec<Damage>,
-    /// What is worth knowing and no damage.
+    /// Informational messages that do not indicate corruption.
     pub notes: Vec<String>,
 }
 
 impl Report {
+    /// Returns whether no corruption was found.
     pub fn is_fine(&self) -> bool {
         self.damages.is_empty()
     }
@@ -148,7 +149,7 @@ impl Report {
         self.notes.push(note);
     }
 
-    /// Takes over what was found in one partition.
+    /// Adds the results of one partition.
     pub(super) fn absorb(&mut self, other: Self) {
         self.partitions += other.partitions;
         self.segments += other.segments;

@@ -1,4 +1,4 @@
-//! One segment: its batches front to back, and everything that must agree with them.
+//! Verifies one segment: its batches in order, and the files that must agree with them.
 
 use std::io;
 use std::path::Path;
@@ -19,10 +19,10 @@ use crate::inspect::batches::{BatchReadError, BatchReader, FoundBatch};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::relative;
 
-/// The progress is told about as often as this many bytes go by.
+/// Number of bytes between progress updates.
 const METER_BYTES: u64 = 1 << 20;
 
-/// A log that is walked from its first segment to its last.
+/// The state of verifying a log from its first segment to its last.
 pub(super) struct LogWalk<'a, 'm> {
     pub(super) fs: &'a dyn Fs,
     pub(super) dir: &'a Path,
@@ -31,33 +31,33 @@ pub(super) struct LogWalk<'a, 'm> {
     pub(super) epochs: &'a LeaderEpochCache,
     pub(super) meter: &'a mut Meter<'m>,
     pub(super) report: Report,
-    /// The offset that is due; none before the first segment and behind damage.
+    /// The expected next offset. `None` before the first segment and after a corruption.
     pub(super) next_offset: Option<i64>,
     pub(super) latest_epoch: i32,
     pub(super) open: OpenTransactions,
     pub(super) epochs_blamed: bool,
 }
 
-/// One segment of it.
+/// The offset range of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentPlace {
     pub(super) base: i64,
-    /// Base offset of the segment behind it; none for the last.
+    /// Base offset of the next segment, or `None` for the active segment.
     pub(super) next_base: Option<i64>,
 }
 
-/// What is compared while the batches go by.
+/// The checks that run while a segment's batches are read.
 struct Checks {
     offsets: IndexCheck,
     times: IndexCheck,
     txns: TxnCheck,
-    /// Offsets that are missing without a reason: where, and which.
+    /// The position and description of the first unexplained offset gap.
     gap: Option<(u64, String)>,
-    /// A batch whose epoch is not that of `leader-epoch-checkpoint`.
+    /// The position and description of the first batch that contradicts `leader-epoch-checkpoint`.
     epoch: Option<(u64, String)>,
 }
 
-/// Why the walk over a segment ended early.
+/// The corruption that ended the scan of a segment.
 struct Stop {
     position: u64,
     what: String,
@@ -69,7 +69,7 @@ impl LogWalk<'_, '_> {
         let file = path(self.dir, place.base, LOG_SUFFIX);
         let mut reader = match BatchReader::open_with_sum(self.fs, &file) {
             Ok(reader) => reader,
-            // Beside a running broker; otherwise it was just listed.
+            // A running broker has deleted the segment since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
                 let what = format!("it cannot be read: {error}");
@@ -89,7 +89,7 @@ impl LogWalk<'_, '_> {
                 checks.txns.finish(&mut self.report);
             }
             Err(stop) => {
-                // That the indexes do not fit says nothing of them now.
+                // The indexes cannot be checked against a corrupt segment.
                 self.stopped(&file, place, stop);
                 self.next_offset = None;
                 return;
@@ -101,7 +101,7 @@ impl LogWalk<'_, '_> {
     }
 
     fn checks(&self, place: SegmentPlace) -> Checks {
-        // Rolled segments get their indexes with the next sync; until then a recovery makes them.
+        // A rolled segment's indexes are written at the next flush. Until then, recovery rebuilds them.
         let recovery_point = self.facts.durable_end();
         let is_unsealed =
             place.next_base.is_none_or(|next| !self.facts.is_clean && next > recovery_point);
@@ -172,7 +172,7 @@ impl LogWalk<'_, '_> {
         Ok(())
     }
 
-    /// Offsets may be missing where the log was compacted, and nowhere else.
+    /// Checks for an offset gap, which is valid only in the compacted part of the log.
     fn gap(&mut self, batch: &FoundBatch<'_>, due: i64, checks: &mut Checks) {
         if batch.header.base_offset == due {
             return;
@@ -199,10 +199,10 @@ impl LogWalk<'_, '_> {
         }
         self.latest_epoch = epoch;
         let latest = self.epochs.latest().map_or(-1, |latest| latest.epoch);
-        // The file is written with the next sync; until then a recovery reads the batches.
+        // The checkpoint is written at the next flush. Until then, recovery reads the epochs from the batches.
         let recovery_point = self.facts.durable_end();
         let may_lag = !self.facts.is_clean && header.base_offset >= recovery_point;
-        // An epoch begins where a batch does, so both ends of the batch are of the same one.
+        // An epoch starts at a batch boundary, so both ends of the batch must have the same epoch.
         let ends = [header.base_offset, header.last_offset()];
         let expected = ends.into_iter().filter_map(|offset| self.epochs.epoch_for_offset(offset));
         let other = expected.into_iter().find(|expected| *expected != epoch);
@@ -217,17 +217,17 @@ impl LogWalk<'_, '_> {
         if !batch.header.attributes.is_control() {
             return;
         }
-        // Other control records are of Kafka's metadata log.
+        // Other control records belong to Kafka's metadata log.
         if let Some(Ok(marker)) = batch.view.as_ref().map(EndTransactionMarker::from_batch) {
             let (offset, producer) = (batch.header.base_offset, batch.header.producer_id);
             checks.txns.marker(offset, producer, marker.committed, &mut self.open);
         }
     }
 
-    /// The batches end where the file does not.
+    /// Reports a scan that ended before the end of the file.
     fn stopped(&mut self, file: &Path, place: SegmentPlace, stop: Stop) {
         if stop.is_torn && place.next_base.is_none() && self.facts.is_live {
-            // An append that is under way.
+            // An append is in progress.
             return;
         }
         let end = self.next_offset.unwrap_or(place.base);
@@ -237,15 +237,15 @@ impl LogWalk<'_, '_> {
         self.report.damage(file, Some(stop.position), remedy, stop.what);
     }
 
-    /// Compares the files of a sealed segment with their sums. Tells whether that of the log fits;
-    /// nothing if there is none.
+    /// Compares the files of a sealed segment with their checksums. Returns whether the `.log` file matches, or `None`
+    /// if it has no checksum.
     fn compare_sums(
         &mut self,
         place: SegmentPlace,
         reader: BatchReader,
         indexes_fine: bool,
     ) -> Option<bool> {
-        // The last segment may have been written to since, or will be.
+        // The last segment is still writable.
         place.next_base?;
         if indexes_fine {
             for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX] {
@@ -272,8 +272,8 @@ impl LogWalk<'_, '_> {
         self.report.damage(file, None, Remedy::DeleteIndex, what);
     }
 
-    /// What is outside of the batches' checksums: their offsets and epochs. The sum of the whole
-    /// file says whether it is the log or something else that is wrong.
+    /// Reports problems with offsets and epochs, which the batch CRC does not cover. The file's checksum shows whether
+    /// the log or another file is at fault.
     fn judge(
         &mut self,
         file: &Path,
@@ -289,11 +289,11 @@ impl LogWalk<'_, '_> {
         let gap = gap.filter(|_| sum_fits != Some(true));
         if let Some((position, what)) = &gap {
             if self.facts.is_clean {
-                // Not for a repair: it would cut off what may be good.
+                // Do not suggest a repair, which could truncate valid records.
                 self.report.damage(file, Some(*position), Remedy::RestoreFile, what.clone());
                 return;
             }
-            // How far the log was compacted is only certain after a clean stop.
+            // The cleaner checkpoint is reliable only after a clean shutdown.
             let file = file.display();
             self.report.note(format!(
                 "{file} at position {position}: {what}; this is normal if the log was just compacted"
@@ -344,8 +344,8 @@ fn check_header(
     Ok(())
 }
 
-/// The records of a batch whose checksum fits: as many as the header says, within its offsets, and in rising
-/// order where they are compressed. Others a client may have counted in its own way, from 1 for example.
+/// Checks the records of a batch with a valid CRC: their count, their offset range and, if compressed, their order.
+/// Clients may number uncompressed records differently, for example from 1.
 fn check_records(view: &BatchView<'_>) -> Result<(), String> {
     let header = view.header();
     if header.records_count < 0 {
@@ -369,7 +369,7 @@ fn check_records(view: &BatchView<'_>) -> Result<(), String> {
     }
 }
 
-/// Looks at one sealed segment by itself, as far as Kafka's own checksums and the indexes tell.
+/// Verifies one sealed segment in isolation, using its batch CRCs and indexes.
 pub(crate) fn check_sealed(fs: &dyn Fs, dir: &Path, base: i64, next_base: i64) -> Vec<Damage> {
     let mut ignore = |_: super::Progress<'_>| {};
     let facts = PartitionFacts { compacted_up_to: Some(i64::MAX), ..PartitionFacts::default() };

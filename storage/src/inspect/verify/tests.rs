@@ -1,5 +1,4 @@
-//! Tests of `verify` on the file system in memory: what is fine, and what every kind of damage is
-//! called.
+//! Tests of `verify` on the in-memory file system, with intact files and each kind of corruption.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,8 +17,8 @@ use crate::{LogConfig, LogManager, LogManagerConfig, Placement};
 const DIR: &str = "/logs";
 const FOLDER: &str = "/logs/orders-0";
 
-/// A directory with one partition of three segments and three leader epochs, stopped cleanly or
-/// not at all, with the sums of its sealed files.
+/// Builds a directory with one partition of three segments, three leader epochs and sealed checksums. `clean` selects a
+/// clean shutdown or none.
 fn directory(clean: bool) -> MemFs {
     let fs = MemFs::new();
     fs.create_dir_all(Path::new("/logs/__cluster_metadata-1")).unwrap();
@@ -76,7 +75,7 @@ fn look_with(fs: &MemFs, dir: &str, options: Options) -> Report {
     verify(&fs, Path::new(dir), options, &mut |_| {}).unwrap()
 }
 
-/// The one damage that is found, as text.
+/// Returns the message of the only corruption found.
 fn damage(fs: &MemFs) -> String {
     let report = look(fs, DIR);
     assert_eq!(report.damages.len(), 1, "{:#?}", report.damages);
@@ -122,8 +121,8 @@ fn progress_ends_at_the_total() {
     assert!(last.0 > 0 && last.0 == last.1, "{last:?}");
 }
 
-/// One bit of every byte of every file of the partition. What is not found must be harmless: of
-/// the id in `partition.metadata` only another partition of the topic, or the metadata, could tell.
+/// Flips one bit of every byte of every file. Only the topic ID in `partition.metadata` is exempt, because checking it
+/// needs another partition or the metadata.
 #[test]
 fn a_flipped_bit_in_any_file_is_found() {
     let fs = directory(true);
@@ -161,7 +160,7 @@ fn what_is_cut_or_missing_is_found() {
     fs.remove_file(&file("00000000000000000024.log")).unwrap();
     let said = damage_of(&look(&fs, DIR), "00000000000000000024.log");
     assert!(said.contains("it is missing"), "{said}");
-    // The last segment: the checkpoint knows how far the log went.
+    // The checkpoint reveals a missing last segment.
     let fs = directory(true);
     for name in ["00000000000000000048.log", "00000000000000000048.index"] {
         fs.remove_file(&file(name)).unwrap();
@@ -177,7 +176,7 @@ fn damage_of(report: &Report, name: &str) -> String {
 #[test]
 fn a_torn_tail_is_named_as_what_it_is() {
     let last = file("00000000000000000048.log");
-    // After a crash, beyond what was synced: recovery cuts it off.
+    // After a crash, recovery truncates the unsynced tail.
     let fs = directory(false);
     let len = read(&fs, &last).len();
     let bytes = [read(&fs, &last), vec![0, 1, 2]].concat();
@@ -186,7 +185,7 @@ fn a_torn_tail_is_named_as_what_it_is() {
     assert!(said.contains(&format!("at position {len}")) && said.contains("next start"), "{said}");
     // A running broker is writing it.
     assert!(look_with(&fs, DIR, Options { is_live: true }).is_fine());
-    // After a clean stop nothing may be unfinished.
+    // After a clean shutdown no write may be incomplete.
     let fs = directory(true);
     replace_file(&fs, &last, &bytes).unwrap();
     let said = damage(&fs);
@@ -200,7 +199,7 @@ fn the_file_that_is_wrong_is_named() {
     let said = damage(&fs);
     assert!(said.starts_with("/logs/orders-0/leader-epoch-checkpoint: the batch"), "{said}");
 
-    // The leader epoch of a sealed batch: the sum tells that the log is wrong.
+    // Corrupt the leader epoch of a sealed batch. The checksum shows that the log is at fault.
     let fs = directory(true);
     let log = file("00000000000000000000.log");
     let mut bytes = read(&fs, &log);
@@ -300,7 +299,7 @@ fn kafkas_room_at_the_end_of_an_active_index_is_no_damage() {
     }
 }
 
-/// Two producers, one of whose transactions is aborted while the other's is open.
+/// Builds a log in which one producer aborts while another's transaction is open, and the matching index entry.
 fn transactions() -> (MemFs, Vec<u8>) {
     let fs = MemFs::new();
     fs.create_dir_all(Path::new(FOLDER)).unwrap();
@@ -323,7 +322,7 @@ fn transactions() -> (MemFs, Vec<u8>) {
     replace_file(&fs, &file("00000000000000000000.log"), &log).unwrap();
     replace_file(&fs, Path::new("/logs/.kafka_cleanshutdown"), b"").unwrap();
     let mut entry = vec![0, 0];
-    // Producer, first offset, last offset, last stable offset: that of the open transaction.
+    // Producer ID, first offset, last offset, and last stable offset (the open transaction's start).
     for field in [1_i64, 0, 3, 1] {
         entry.extend_from_slice(&field.to_be_bytes());
     }
@@ -352,14 +351,14 @@ fn the_transaction_index_names_what_was_aborted() {
 #[test]
 fn what_vanishes_beside_a_running_broker_is_no_damage() {
     let fs = directory(false);
-    // Rolled and not sealed yet: a crash here has a recovery make the index.
+    // The segment is rolled but not flushed, so recovery would rebuild its index.
     fs.remove_file(&file("barnabas-sealed")).unwrap();
     fs.remove_file(&file("00000000000000000000.index")).unwrap();
     assert!(look(&fs, DIR).is_fine());
     let checkpoint = Path::new("/logs/recovery-point-offset-checkpoint");
     replace_file(&fs, checkpoint, b"0\n1\norders 0 24\n").unwrap();
     assert!(!look(&fs, DIR).is_fine());
-    // As if the segment was deleted between the listing and the look at it.
+    // Simulate a deletion of the segment during the verification.
     for suffix in ["log", "timeindex"] {
         fs.remove_file(&file(&format!("00000000000000000000.{suffix}"))).unwrap();
     }

@@ -1,7 +1,7 @@
-//! The transaction index against the markers in the log.
+//! Verifies the transaction index against the markers in the log.
 //!
-//! A reader with `read_committed` leaves out what this index names, so a missing entry shows it
-//! aborted records. Transactions that began before the log's start are known by their end only.
+//! `read_committed` consumers filter by this index, so a missing entry exposes aborted records. For a transaction that
+//! started before the log start offset, only the marker is visible.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -13,19 +13,18 @@ use super::report::{Remedy, Report};
 use crate::fs::Fs;
 use crate::inspect::rows::{Row, RowKind, Rows};
 
-/// Transactions that are open at some place of the log, by producer.
+/// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
     first_offsets: HashMap<i64, i64>,
-    /// Producers of whom a marker was seen: what they write behind it is known from the first.
+    /// Producers with a marker seen so far. Their later transactions are fully visible.
     ended: HashSet<i64>,
-    /// Records before this offset may be missing: the log begins there, or was compacted. What is
-    /// not known here may be open.
+    /// Records before this offset may have been deleted or compacted, so unknown transactions may be open.
     missing_before: i64,
 }
 
 impl OpenTransactions {
-    /// The log begins here.
+    /// Sets the offset at which the log starts.
     pub(super) fn begin_at(&mut self, offset: i64) {
         self.missing_before = self.missing_before.max(offset);
     }
@@ -34,18 +33,18 @@ impl OpenTransactions {
         self.missing_before = i64::MAX;
     }
 
-    /// Whether an entry may say `found` where the log shows `seen`.
+    /// Returns whether the index value `found` is consistent with the value `seen` in the log.
     fn allow(found: i64, seen: Option<i64>, missing_before: i64) -> bool {
         Some(found) == seen || found < missing_before && seen.is_none_or(|seen| found <= seen)
     }
 
-    /// Before which offset the beginning of a producer's transaction may be missing.
+    /// Returns the offset before which the start of this producer's transaction may be missing.
     fn missing_of(&self, producer_id: i64) -> i64 {
         let has_gaps = self.missing_before == i64::MAX;
         if self.ended.contains(&producer_id) && !has_gaps { 0 } else { self.missing_before }
     }
 
-    /// Takes over a batch of records.
+    /// Processes a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() && !header.attributes.is_control() {
             self.first_offsets.entry(header.producer_id).or_insert(header.base_offset);
@@ -53,7 +52,7 @@ impl OpenTransactions {
     }
 }
 
-/// The `.txnindex` of one segment.
+/// The state of verifying one segment's `.txnindex`.
 #[derive(Debug)]
 pub(super) struct TxnCheck {
     path: PathBuf,
@@ -64,7 +63,7 @@ pub(super) struct TxnCheck {
 }
 
 impl TxnCheck {
-    /// `may_lag`: the segment may be written to.
+    /// `may_lag` means that the segment is still writable, so the index may be incomplete.
     pub(super) fn open(fs: &dyn Fs, path: PathBuf, base: i64, may_lag: bool) -> Self {
         let mut check = Self { path, rows: None, next: None, may_lag, damage: None };
         match Rows::open(fs, &check.path, RowKind::Txn, base) {
@@ -83,7 +82,7 @@ impl TxnCheck {
         check
     }
 
-    /// A transaction of this producer ends here. The offset is the marker's.
+    /// Processes the marker at `offset`, which ends a transaction of this producer.
     pub(super) fn marker(
         &mut self,
         offset: i64,
@@ -101,7 +100,7 @@ impl TxnCheck {
             |(_, row)| matches!(row, Row::Txn { last_offset, .. } if *last_offset == offset),
         );
         let Some((at, row)) = entry else {
-            // Without records before it, an aborted transaction has no entry.
+            // An aborted transaction without records has no entry.
             if first.is_some() && !self.may_lag && missing_before == 0 {
                 self.fail_here(format!("the transaction aborted at offset {offset} has no entry"));
             }
@@ -116,7 +115,7 @@ impl TxnCheck {
         }
     }
 
-    /// The log has ended. Returns whether the index is fine, and reports if it is not.
+    /// Finishes at the end of the segment. Reports any corruption and returns whether the index is valid.
     pub(super) fn finish(mut self, report: &mut Report) -> bool {
         if let Some((at, Row::Txn { last_offset, .. })) = self.next
             && self.damage.is_none()
@@ -148,7 +147,7 @@ impl TxnCheck {
     }
 }
 
-/// `is_first`, `is_stable`: whether the log allows these offsets.
+/// Validates an entry. `is_first` and `is_stable` check its offsets against the log.
 fn check(
     row: Row,
     marker_of: i64,

@@ -1,4 +1,4 @@
-//! A disk with a journal and partitions whose offsets are positions.
+//! A test fixture: a disk with a journal and partitions whose offsets equal file positions.
 
 use std::io::IoSlice;
 use std::path::PathBuf;
@@ -22,9 +22,9 @@ pub(super) struct Partition {
     pub(super) key: PartitionKey,
     pub(super) topic: Arc<str>,
     pub(super) dir: PathBuf,
-    /// What was written.
+    /// All bytes written.
     pub(super) bytes: Vec<u8>,
-    /// So much of it is durable.
+    /// Number of durable bytes.
     pub(super) durable: usize,
 }
 
@@ -66,7 +66,7 @@ impl Machine {
         self.journal.as_ref().unwrap()
     }
 
-    /// A new partition of topic "t", everything of it durable.
+    /// Durably creates an empty partition of topic "t".
     pub(super) fn partition(&mut self, topic_id: u8, partition: i32) -> Partition {
         let key = PartitionKey { topic_id: Uuid::from_bytes([topic_id; 16]), partition };
         let dir = PathBuf::from(format!("/logs/t-{partition}"));
@@ -84,7 +84,7 @@ impl Machine {
         self.faulty.open(&partition.path(), OpenMode::Create).unwrap()
     }
 
-    /// Bytes that were never written before.
+    /// Returns bytes that differ from all earlier ones.
     fn fresh(&mut self, count: usize) -> Vec<u8> {
         self.written += 1;
         let text = format!("{:07} ", self.written);
@@ -127,7 +127,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Syncs the partition's own file.
+    /// Fsyncs the partition's segment.
     pub(super) fn settle(&mut self, partition: &mut Partition) {
         let sequence = self.journal().last_sequence();
         self.file(partition).sync_data().unwrap();
@@ -135,7 +135,7 @@ impl Machine {
         partition.durable = partition.bytes.len();
     }
 
-    /// Replaces all bytes by fewer others, durably.
+    /// Durably replaces the contents with `count` new bytes.
     pub(super) fn rewrite(&mut self, partition: &mut Partition, count: usize) {
         partition.bytes = self.fresh(count);
         let file = self.file(partition);
@@ -145,7 +145,7 @@ impl Machine {
         partition.durable = count;
     }
 
-    /// Cuts the file, durably.
+    /// Durably truncates the segment.
     pub(super) fn cut(&mut self, partition: &mut Partition, len: usize) {
         partition.bytes.truncate(len);
         let file = self.file(partition);
@@ -158,7 +158,7 @@ impl Machine {
         read_file(&self.mem, &partition.path(), 1 << 20).unwrap()
     }
 
-    /// Flips a bit of the journal's file, durably.
+    /// Durably flips a bit of the journal file.
     pub(super) fn flip(&self, position: u64) {
         let byte = read_file(&self.mem, &self.path(), 1 << 30).unwrap()[position as usize];
         self.flip_to(position, byte ^ 1);

@@ -1,7 +1,7 @@
-//! Random histories of partitions with power cuts, against what was promised.
+//! A model test of the journal's guarantees under random operations and power failures.
 //!
-//! After each cut the files must hold everything that a commit or a sync has covered, and nothing
-//! that was cut off, replaced or deleted since.
+//! After each failure the segments must contain everything committed or fsynced, and nothing that has been truncated,
+//! replaced or deleted since.
 
 use proptest::prelude::*;
 
@@ -22,9 +22,9 @@ enum Step {
     Remake(usize),
     CleanStop,
     PowerCut(PowerCut, u64),
-    /// This write or sync of the next commit fails, and then the power goes.
+    /// The given write or fsync of the next commit fails, followed by a power failure.
     CutInCommit(Op, usize, PowerCut, u64),
-    /// The same in the replay that follows a cut.
+    /// The same during the replay after a power failure.
     CutInReplay(Op, usize, PowerCut, u64),
 }
 
@@ -55,7 +55,7 @@ struct World {
     machine: Machine,
     partitions: Vec<Partition>,
     lives: u8,
-    /// So much of each was durable when the journal was last told, or is known to be.
+    /// The durable end offset of each partition that the journal must know at least.
     noted: Vec<i64>,
 }
 
@@ -132,7 +132,7 @@ impl World {
         }
     }
 
-    /// As a log does it: what stays is synced, the journal forgets, and then the file is cut.
+    /// Truncates like a log: flush, invalidate the journal, then truncate the file.
     fn truncate(&mut self, p: usize, percent: usize) {
         self.machine.settle(&mut self.partitions[p]);
         let partition = &mut self.partitions[p];
@@ -178,7 +178,7 @@ impl World {
         let started = self.machine.start();
         self.check(&started);
         for partition in &mut self.partitions {
-            // As recovery does it: what is good is kept and synced, the rest is cut off.
+            // Like recovery, keep and fsync the valid prefix and truncate the rest.
             let there = self.machine.read(partition);
             let good = there.iter().zip(&partition.bytes).take_while(|(a, b)| a == b).count();
             partition.bytes.truncate(good.max(partition.durable));

@@ -1,4 +1,4 @@
-//! Whether a producer may write to a partition now, by what that knows of it and of its transaction.
+//! Admission of a producer's batch: producer state, transaction verification and the limit on new producers.
 
 use std::fmt;
 
@@ -31,11 +31,11 @@ impl From<Verification> for Admission<'_> {
     }
 }
 
-/// Why a batch is not taken.
+/// The reason why a batch is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
     Producer(ProducerStateError),
-    /// It would begin a transaction of which its coordinator has to be asked first.
+    /// The batch would start a transaction that the coordinator has not verified yet.
     Unverified(VerificationGuard),
     /// The error of [`Admission::new_producer`].
     NewProducer(String),
@@ -47,7 +47,10 @@ impl From<ProducerStateError> for Refused {
     }
 }
 
-/// What to do with a batch.
+/// Decides whether to append a batch or treat it as a duplicate.
+///
+/// # Errors
+/// See [`AdmissionError`].
 pub fn admit(
     producers: &ProducerStateManager,
     verifications: &mut Verifications,
@@ -60,9 +63,9 @@ pub fn admit(
     let checked = entry.map_or(Ok(Verdict::Append), check);
     match checked {
         Ok(Verdict::Duplicate(_)) => return Ok(checked?),
-        // Who is fenced hears that first, for it can go on.
+        // Report a stale epoch before verification, because the producer can recover from it.
         Err(ProducerStateError::InvalidProducerEpoch { .. }) => return Ok(checked?),
-        // Whether a sequence is right is of no interest where there is no transaction.
+        // A sequence error matters only after the transaction has been verified.
         Ok(Verdict::Append) | Err(_) => {}
     }
     let begins = batch.is_transactional

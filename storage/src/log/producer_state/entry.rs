@@ -1,21 +1,22 @@
-//! One producer of one partition: its epoch and its last few batches.
+//! The state of one producer in one partition: its epoch and its last few batches.
 
 use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP};
 
 use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
 
-/// Batches kept for each producer: as many as a client may have in flight
-/// (`max.in.flight.requests.per.connection` with idempotence), so that every retry is recognised.
+/// Number of batches retained per producer. It equals the limit of `max.in.flight.requests.per.connection` with
+/// idempotence, so that every retry is recognized.
 pub const BATCHES_RETAINED: usize = 5;
 
 const NO_COORDINATOR_EPOCH: i32 = -1;
 
-/// `sequence` - `count`, the inverse of [`increment_sequence`](protocol_codec::records::header::increment_sequence): 0 comes after `i32::MAX`.
+/// Returns `sequence - count`, wrapping from 0 to `i32::MAX`. This is the inverse of
+/// [`increment_sequence`](protocol_codec::records::header::increment_sequence).
 pub fn decrement_sequence(sequence: i32, count: i32) -> i32 {
     sequence.wrapping_sub(count) & i32::MAX
 }
 
-/// A batch that lies in the log.
+/// The sequence and offset range of an appended batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchMetadata {
     pub last_sequence: i32,
@@ -27,17 +28,18 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
+    /// Returns the sequence of the first record.
     pub fn first_sequence(&self) -> i32 {
         decrement_sequence(self.last_sequence, self.offset_delta)
     }
 
+    /// Returns the offset of the first record.
     pub fn base_offset(&self) -> i64 {
         self.last_offset - i64::from(self.offset_delta)
     }
 }
 
-/// What is known of one producer. The batches are kept in place, so that a producer costs one
-/// entry of the map and nothing else.
+/// The state of one producer. Batches are stored inline, so a producer needs no allocation of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStateEntry {
     producer_id: i64,
@@ -52,7 +54,7 @@ pub struct ProducerStateEntry {
 }
 
 impl ProducerStateEntry {
-    /// A producer that has written nothing yet.
+    /// Creates the state of a producer that has not written anything.
     pub fn empty(producer_id: i64) -> Self {
         Self {
             producer_id,
@@ -95,48 +97,52 @@ impl ProducerStateEntry {
         *self = Self { batches: self.batches, batches_len: self.batches_len, ..next.clone() };
     }
 
+    /// Returns the producer ID.
     pub fn producer_id(&self) -> i64 {
         self.producer_id
     }
 
+    /// Returns the current producer epoch.
     pub fn producer_epoch(&self) -> i16 {
         self.producer_epoch
     }
 
-    /// Epoch of the coordinator that wrote the last transaction marker, -1 if there was none.
+    /// Returns the coordinator epoch of the last marker, or -1.
     pub fn coordinator_epoch(&self) -> i32 {
         self.coordinator_epoch
     }
 
-    /// Max timestamp of the last batch or marker, -1 if there was none.
+    /// Returns the max timestamp of the last batch or marker, or -1.
     pub fn last_timestamp(&self) -> i64 {
         self.last_timestamp
     }
 
+    /// Returns the first offset of the open transaction, if any.
     pub fn current_txn_first_offset(&self) -> Option<i64> {
         self.current_txn_first_offset
     }
 
-    /// The batches of the current epoch that are remembered, oldest first.
+    /// Returns the retained batches of the current epoch, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         self.batches.get(..self.batches_len).unwrap_or_default()
     }
 
-    /// [`NO_SEQUENCE`] if the current epoch has written nothing.
+    /// Returns the last sequence of the current epoch, or [`NO_SEQUENCE`].
     pub fn last_sequence(&self) -> i32 {
         self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// -1 if the current epoch has written nothing.
+    /// Returns the last data offset of the current epoch, or -1.
     pub fn last_data_offset(&self) -> i64 {
         self.batches().last().map_or(-1, |batch| batch.last_offset)
     }
 
+    /// Returns the offset delta of the last batch, or 0.
     pub fn last_offset_delta(&self) -> i32 {
         self.batches().last().map_or(0, |batch| batch.offset_delta)
     }
 
-    /// A remembered batch with exactly the epoch and sequences of `batch`.
+    /// Returns the retained batch with the same epoch and sequences as `batch`.
     pub(super) fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
         if batch.producer_epoch != self.producer_epoch {
             return None;
@@ -177,7 +183,7 @@ impl ProducerStateEntry {
             && now_ms.saturating_sub(self.last_timestamp) >= producer_id_expiration_ms
     }
 
-    /// Another epoch starts its sequences anew.
+    /// Switches to `producer_epoch`. A new epoch restarts the sequence.
     fn change_epoch(&mut self, producer_epoch: i16) {
         if self.producer_epoch != producer_epoch {
             self.producer_epoch = producer_epoch;

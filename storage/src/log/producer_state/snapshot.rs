@@ -1,4 +1,4 @@
-//! The bytes of a producer snapshot file, exactly Kafka's (`ProducerSnapshot`, version 1).
+//! The producer snapshot file format, identical to Kafka's (`ProducerSnapshot`, version 1).
 //!
 //! ```text
 //! version: int16 = 1 | crc: uint32 | count: int32 | count x entry (46 bytes)
@@ -32,7 +32,7 @@ pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 const NO_BATCH: BatchMetadata =
     BatchMetadata { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1 };
 
-/// Why bytes are not a producer snapshot.
+/// An error parsing a producer snapshot.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum SnapshotError {
     #[error("Snapshot is too short: {len} bytes")]
@@ -47,7 +47,7 @@ pub enum SnapshotError {
     Count { count: i32, len: usize },
 }
 
-/// The file content for `state`.
+/// Serializes `state` as a snapshot file.
 pub fn encode(state: &ProducerStateManager) -> Vec<u8> {
     let mut entries: Vec<&ProducerStateEntry> = state.active_producers().collect();
     entries.sort_unstable_by_key(|entry| entry.producer_id());
@@ -89,8 +89,10 @@ fn encode_entry(body: &mut Vec<u8>, producer: &ProducerStateEntry, batch: &Batch
 /// Returns the entries of `file` in file order, each with at most one batch.
 /// [`ProducerStateManager::from_entries`] merges the entries of a producer.
 ///
-/// Bytes after the last entry are covered by the CRC and, as in
-/// Kafka, otherwise ignored.
+/// As in Kafka, bytes after the last entry are covered by the CRC but otherwise ignored.
+///
+/// # Errors
+/// Fails if the file is truncated or corrupt, or has an unknown version.
 pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     let len = file.len();
     let too_short = SnapshotError::TooShort { len };

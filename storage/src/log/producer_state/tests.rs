@@ -1,4 +1,4 @@
-//! Sequences, epochs, duplicates, expiry, transactions, and the snapshot's bytes.
+//! Tests of sequences, epochs, duplicates, expiry, transactions and the snapshot format.
 
 use super::*;
 
@@ -82,7 +82,7 @@ fn the_last_five_batches_are_duplicates_with_their_old_offsets() {
         assert_eq!(original.timestamp, 1_000);
     }
     assert_eq!(check(&state, batch(0, 4, 1)), out_of_order(4, 9));
-    // Part of a remembered batch, or two of them at once, is not a retry that any client sends.
+    // No client retries part of a retained batch, or two batches as one.
     assert_eq!(check(&state, batch(0, 8, 2)), out_of_order(8, 9));
 }
 
@@ -121,7 +121,7 @@ fn an_older_epoch_is_refused_and_a_newer_one_starts_at_zero() {
             current_epoch: 4
         })
     );
-    // Sequence 0 of the new epoch is not the remembered sequence 0 of the old one.
+    // Sequence 0 of the new epoch is not a duplicate of sequence 0 of the old one.
     assert_eq!(check(&state, batch(5, 0, 1)), Ok(Verdict::Append));
     state.update(&batch(5, 0, 1), 4);
     assert_eq!(state.entry(PID).unwrap().batches().len(), 1);
@@ -197,7 +197,7 @@ fn what_is_unstable_begins_with_the_first_transaction_that_readers_cannot_judge(
     state.update(&of(2, 0), 15);
     state.update(&of(1, 5), 20);
     assert_eq!(state.first_unstable_offset(), Some(10));
-    // The second ends first: the first is still open before it.
+    // The second transaction ends while the earlier one is still open.
     let second = state.end_transaction(&marker(2), 25).unwrap();
     assert_eq!((second.first_offset, second.last_stable_offset), (15, 10));
     let first = state.end_transaction(&marker(1), 26).unwrap();
@@ -211,7 +211,7 @@ fn what_is_unstable_begins_with_the_first_transaction_that_readers_cannot_judge(
     );
     state.on_high_watermark(27);
     assert_eq!(state.first_unstable_offset(), None);
-    // What is open survives a snapshot, what is ended does not matter after one.
+    // A snapshot preserves open transactions, but not completed ones.
     state.update(&of(2, 5), 30);
     let bytes = snapshot::encode(&state);
     let entries = snapshot::decode(&bytes).unwrap();
@@ -242,7 +242,7 @@ fn a_marker_is_fenced_by_newer_epochs() {
     };
     assert_eq!(state.check_marker(&marker(3, 0), TransactionVersion(1)), too_old(3));
     assert_eq!(state.check_marker(&marker(4, 0), TransactionVersion(1)), Ok(()));
-    // Since KIP-890 each transaction has its own epoch, and its marker the one after it.
+    // With KIP-890, each transaction has its own epoch and its marker has the next one.
     assert_eq!(state.check_marker(&marker(4, 0), TransactionVersion(2)), too_old(4));
     assert_eq!(state.check_marker(&marker(5, 0), TransactionVersion(2)), Ok(()));
     state.end_transaction(&marker(5, 9), 1);
@@ -352,7 +352,7 @@ fn a_damaged_snapshot_is_refused() {
         flipped[bit / 8] ^= 1 << (bit % 8);
         assert!(snapshot::decode(&flipped).is_err(), "bit {bit}");
     }
-    // A count that its own CRC covers, but that the bytes cannot hold.
+    // A count with a valid CRC that exceeds the file size.
     let mut announced = vec![0, 1];
     let body = i32::MAX.to_be_bytes();
     announced.extend(protocol_codec::records::header::crc32c(&body).to_be_bytes());

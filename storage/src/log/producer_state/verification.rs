@@ -1,34 +1,34 @@
-//! Transactions that a partition's coordinators are being asked about (KIP-890).
+//! Tracks the transactions that a partition leader is verifying with their coordinator (KIP-890).
 //!
-//! Before the first batch of a transaction is appended, the leader asks the coordinator whether the
-//! partition belongs to it. A late batch of one that has ended would open another that nobody ends.
+//! Before it appends the first batch of a transaction, the leader verifies that the partition has been added to it.
+//! Otherwise a late batch of a completed transaction would open a hanging one.
 //!
-//! Invariant: an answer is good for an append only if the producer's transaction has not ended in this
-//! partition since it was asked for. A guard stands for that time.
+//! Invariant: a verification is valid only if the producer's transaction has not ended in this partition since the
+//! verification began. A guard identifies that period.
 
 use std::collections::HashMap;
 
 use super::{ProducerBatch, ProducerStateError};
 
-/// Producers that are remembered. Whoever is forgotten has to ask again, which harms nobody.
+/// Maximum number of pending verifications. An evicted producer is simply verified again.
 const ASKED_MAX: usize = 1024;
 
-/// The time since a leader wanted to ask about a producer's transaction, for as long as that does not end.
+/// Identifies one verification. It becomes invalid when the producer's transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VerificationGuard(u64);
 
-/// What is known of the transaction that a batch belongs to.
+/// The verification status of a batch's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// Nobody asks.
+    /// Verification is disabled.
     Off,
-    /// The coordinator was not asked.
+    /// The transaction has not been verified.
     Missing,
-    /// Since this guard was given, the coordinator has said that the partition belongs to it.
+    /// The coordinator has verified the partition since this guard was issued.
     Done(VerificationGuard),
 }
 
-/// Whose transactions are being asked about.
+/// The pending verifications of a partition, by producer ID.
 #[derive(Debug, Default)]
 pub struct Verifications {
     asked: HashMap<i64, Asked>,
@@ -39,13 +39,13 @@ pub struct Verifications {
 struct Asked {
     guard: VerificationGuard,
     producer_epoch: i16,
-    /// A producer has several batches on their way. When the first one finds no coordinator, the next
-    /// one must not take its place: the first would be out of order for ever.
+    /// The lowest sequence seen. If verification fails for the first of several in-flight batches, a later one must not
+    /// be appended first, or the first would be out of order forever.
     lowest_sequence: i32,
 }
 
 impl Verifications {
-    /// The coordinator is about to be asked about the transaction of this batch.
+    /// Starts or joins the verification of this batch's transaction and returns its guard.
     pub fn begin(&mut self, batch: &ProducerBatch) -> VerificationGuard {
         if let Some(known) = self.asked.get_mut(&batch.producer_id) {
             let is_newer = batch.producer_epoch > known.producer_epoch;
@@ -64,7 +64,7 @@ impl Verifications {
         guard
     }
 
-    /// Whether a batch that begins a transaction here may do so.
+    /// Returns whether the batch may start a transaction in this partition.
     pub fn admits(&self, batch: &ProducerBatch, verification: Verification) -> bool {
         match verification {
             Verification::Off => true,
@@ -75,7 +75,10 @@ impl Verifications {
         }
     }
 
-    /// Refuses a batch before which another one was to be appended.
+    /// Checks that no batch with a lower sequence is waiting for the same verification.
+    ///
+    /// # Errors
+    /// `OutOfOrderSequence` if there is one.
     pub fn check_sequence(&self, batch: &ProducerBatch) -> Result<(), ProducerStateError> {
         let known = self.asked.get(&batch.producer_id);
         let known = known.filter(|known| known.producer_epoch == batch.producer_epoch);
@@ -91,14 +94,14 @@ impl Verifications {
         }
     }
 
-    /// The producer's transaction has begun here, or ended.
+    /// Drops the producer's verification, because its transaction has started or ended here.
     pub fn end(&mut self, producer_id: i64) {
         if !self.asked.is_empty() {
             self.asked.remove(&producer_id);
         }
     }
 
-    /// Keeps the newer half when there are too many.
+    /// Evicts the older half at the limit.
     fn make_room(&mut self) {
         if self.asked.len() >= ASKED_MAX {
             let mut guards: Vec<_> = self.asked.values().map(|known| known.guard).collect();
@@ -109,7 +112,7 @@ impl Verifications {
     }
 }
 
-/// Whether a sequence comes after another one; 0 comes after `i32::MAX`.
+/// Returns whether `sequence` follows `than`, with wraparound from `i32::MAX` to 0.
 pub fn is_later(sequence: i32, than: i32) -> bool {
     (1..1 << 30).contains(&super::decrement_sequence(sequence, than))
 }

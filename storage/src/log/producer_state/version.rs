@@ -1,16 +1,15 @@
-//! By which rules a client makes its transactions.
+//! The version of the transaction protocol.
 
-/// Kafka's `transaction.version`, as the client of a transaction goes by it. The cluster may allow a newer
-/// one.
+/// The `transaction.version` that a producer uses, which may be lower than the cluster's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionVersion(pub i16);
 
 impl TransactionVersion {
-    /// The first one with an epoch for each transaction.
+    /// The first version with one producer epoch per transaction.
     pub const EPOCH_PER_TRANSACTION: Self = Self(2);
 
-    /// Whether the end of a transaction gives its producer the next epoch, so that nothing late can belong to
-    /// another transaction (KIP-890).
+    /// Returns whether ending a transaction bumps the producer epoch, so that a late request cannot affect the next one
+    /// (KIP-890).
     pub fn has_epoch_per_transaction(self) -> bool {
         self.0 >= Self::EPOCH_PER_TRANSACTION.0
     }

@@ -1,8 +1,7 @@
-//! Judging damage, and cutting it off where nothing was promised.
+//! Truncates a log at a corruption that lies above its durable end offset.
 //!
-//! The order survives a crash at any step: what is cut off is kept first, durably; if the cut
-//! itself is not there at the next start, the same bytes are judged, kept under the same name and
-//! cut again.
+//! The removed bytes are saved durably first. If a crash loses the truncation, the next startup finds the same
+//! corruption, reuses the saved file and truncates again.
 
 use std::io;
 
@@ -14,7 +13,7 @@ use crate::segment::SegmentError;
 use crate::segment::saved::SAVED_FILE;
 
 impl Opening<'_> {
-    /// Cuts the log off at `damage`, which begins at `next_offset`; refuses if that was durable.
+    /// Truncates the log at `corruption`, which starts at `next_offset`. Fails if that offset was durable.
     pub(super) fn cut(&mut self, damage: Damage, next_offset: i64) -> Result<(), OpenLogError> {
         let Damage { segment: number, valid_bytes, error } = damage;
         let durable_end = self.open.durable_end();
@@ -43,7 +42,7 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Where a good batch begins behind the damage, if there is one.
+    /// Describes the location of the first valid batch after the corruption, if any.
     fn good_batch_behind(
         &self,
         number: usize,
@@ -60,7 +59,7 @@ impl Opening<'_> {
         Ok(None)
     }
 
-    /// Puts what is cut off into files of its own.
+    /// Saves the bytes to be truncated in separate files.
     fn keep(&mut self, number: usize, valid_bytes: u64) -> Result<Kept, OpenLogError> {
         let mut kept = Kept::default();
         let Some(segment) = self.segments.get(number) else { return Ok(kept) };
@@ -78,7 +77,7 @@ impl Opening<'_> {
         Ok(kept)
     }
 
-    /// Removes what is cut off from the log.
+    /// Truncates the corrupt segment and drops the later ones.
     fn remove(&mut self, number: usize, valid_bytes: u64) -> Result<(), OpenLogError> {
         let Some(segment) = self.segments.get(number) else { return Ok(()) };
         self.forget_sums_from(number)?;

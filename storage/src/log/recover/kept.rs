@@ -1,9 +1,8 @@
-//! The files that keep what was cut off from a log: `<segment>.log.cut-<position>`, in the
-//! partition's directory. Kafka passes over such names, and so does everything here; they go with
-//! the partition, or with the one who has looked at them.
+//! Saves the bytes truncated from a log as `<segment>.log.cut-<position>` in the partition directory. Kafka and
+//! Barnabas ignore these files. They remain until the operator or the partition's deletion removes them.
 //!
-//! Of what is cut off without being asked, [`FILES_MAX`] files are kept for a partition, of each
-//! end of a segment at most [`TAIL_BYTES_MAX`]. Zeros at the end hold nothing and are left out.
+//! Automatic truncations keep at most [`FILES_MAX`] files per partition and copy at most [`TAIL_BYTES_MAX`] bytes from
+//! a segment. Trailing zeros are omitted.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -13,34 +12,34 @@ use std::path::{Path, PathBuf};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_there, write_all_at};
 
-/// Between the name of a segment's file and the position that the bytes were cut off at.
+/// The part of the file name between the base offset and the truncation position.
 pub(crate) const CUT_INFIX: &str = ".log.cut-";
-/// Files that are kept in a partition's directory: the oldest go first.
+/// Maximum number of saved files per partition. The oldest are deleted first.
 pub(crate) const FILES_MAX: usize = 64;
-/// Bytes that are copied out of one segment.
+/// Maximum number of bytes copied from one segment.
 const TAIL_BYTES_MAX: u64 = 64 << 20;
-/// Zeros that a record may well end with.
+/// Number of trailing zeros that are kept, because they may belong to a record.
 const ZEROS_KEPT: u64 = 64;
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What has been kept of one cut.
+/// The files saved by one truncation.
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
     files: Vec<PathBuf>,
     bytes: u64,
-    /// Bytes that were cut off and are not kept, and why.
+    /// The number of truncated bytes that were not saved, and the reason.
     lost: Option<(u64, String)>,
-    /// Not only [`TAIL_BYTES_MAX`].
+    /// Ignore [`TAIL_BYTES_MAX`].
     keeps_everything: bool,
 }
 
 impl Kept {
-    /// Keeps all bytes, for a repair or for a truncation of committed records.
+    /// Saves all bytes, for a repair or a truncation of committed records.
     pub(crate) fn of_everything() -> Self {
         Self { keeps_everything: true, ..Self::default() }
     }
 
-    /// Whether there was no room for some bytes.
+    /// Returns whether some bytes could not be saved.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.lost.is_some()
     }
@@ -53,8 +52,8 @@ impl Kept {
         self.bytes
     }
 
-    /// Copies the bytes of `log` from `start` to `end` into a file beside it, and syncs it. A full
-    /// disk is no reason not to go on: that the bytes are lost is said.
+    /// Copies `start..end` of `log` to a file next to it and fsyncs the copy. A full disk is not an error; the loss is
+    /// recorded instead.
     pub(crate) fn copy(
         &mut self,
         fs: &dyn Fs,
@@ -90,7 +89,7 @@ impl Kept {
         }
     }
 
-    /// Renames a segment's whole file; removes an empty one.
+    /// Saves a whole segment file by renaming it. Deletes an empty one.
     pub(crate) fn take(&mut self, fs: &dyn Fs, path: &Path, size: u64) -> io::Result<()> {
         if size == 0 {
             return fs.remove_file(path);
@@ -126,7 +125,7 @@ impl fmt::Display for Kept {
     }
 }
 
-/// Removes the oldest kept files of a partition beyond [`FILES_MAX`].
+/// Deletes the oldest saved files of a partition beyond [`FILES_MAX`].
 pub(super) fn bound(fs: &dyn Fs, dir: &Path) {
     let Ok(entries) = fs.list(dir) else { return };
     let mut kept: Vec<(Reverse<i64>, PathBuf)> = entries
@@ -146,12 +145,12 @@ pub(super) fn bound(fs: &dyn Fs, dir: &Path) {
     }
 }
 
-/// Whether a file in a partition's directory keeps bytes that were cut off.
+/// Returns whether `name` is a file of truncated bytes.
 pub(crate) fn is_kept(name: &str) -> bool {
     name.contains(CUT_INFIX)
 }
 
-/// `<segment>.log.cut-<position>`, with a number behind it from the second on.
+/// Returns `<segment>.log.cut-<position>`, with a `-<number>` suffix from the second file on.
 fn name(log: &Path, position: u64, number: u32) -> PathBuf {
     let mut name = log.as_os_str().to_owned();
     name.push(format!(".cut-{position}"));
@@ -161,8 +160,7 @@ fn name(log: &Path, position: u64, number: u32) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// A name that nothing has yet. `None` if the bytes are kept already: an earlier start has not
-/// come further than that.
+/// Returns an unused file name, or `None` if an interrupted earlier recovery has already saved these bytes.
 fn free_name(
     fs: &dyn Fs,
     path: &Path,
@@ -205,7 +203,7 @@ fn copy_range(fs: &dyn Fs, log: &dyn File, start: u64, end: u64, to: &Path) -> i
     copy.sync_data()
 }
 
-/// The end of what is more than zeros.
+/// Returns the end of the range without its trailing zeros, except for [`ZEROS_KEPT`] of them.
 fn end_of_content(log: &dyn File, start: u64, end: u64) -> io::Result<u64> {
     let mut used = start;
     for_each_chunk(log, start, end, &mut |position, bytes| {

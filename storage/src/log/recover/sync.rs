@@ -1,4 +1,4 @@
-//! Writing what recovery has made anew, and making all of it durable.
+//! Writes the files that recovery has rebuilt, and makes the recovered log durable.
 
 use std::io;
 
@@ -10,8 +10,8 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
 impl Opening<'_> {
-    /// Makes the segments from `first` on durable, and their names; writes the indexes of all but
-    /// the last. With [`super::OpenLog::sync_later`] nothing is synced.
+    /// Fsyncs the segments from index `first` on and their directory entries, and writes the indexes of all but the
+    /// last. With `sync_later`, nothing is fsynced.
     pub(super) fn sync(&self, first: usize) -> Result<(), OpenLogError> {
         let recovered = self.segments.get(first..).unwrap_or_default();
         let count = recovered.len();
@@ -20,18 +20,18 @@ impl Opening<'_> {
             for segment in recovered {
                 segment.sync_whole(self.fs).map_err(|error| segment.io_error(error))?;
             }
-            // Without it the log could be taken for that of a later topic of the same name.
+            // Without it, the log could be mistaken for that of a recreated topic.
             partition_metadata::sync(self.fs, &self.path)
                 .map_err(|error| self.io_error(&self.path, error))?;
-            // The names may have been made just before the crash.
+            // The directory entries may have been created just before the crash.
             for dir in [Some(&*self.path), self.path.parent()].into_iter().flatten() {
                 self.fs.sync_dir(dir).map_err(|error| self.io_error(dir, error))?;
             }
         }
         for (at, segment) in recovered.iter().enumerate() {
             let failed = |error| segment.io_error(error);
-            // What is there may point into what was cut off. Until the next clean stop, which
-            // syncs the names again, no start believes an index.
+            // The old indexes may point into truncated data. No startup trusts an index until the next clean shutdown,
+            // which fsyncs the directory again.
             segment.empty_index_files(self.fs).map_err(failed)?;
             if at + 1 < count {
                 self.seal(segment).map_err(failed)?;
@@ -44,8 +44,7 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// On a full disk the indexes stay in memory: the log opens all the same, and they are made
-    /// anew when they are missed.
+    /// Writes a segment's indexes. On a full disk they stay in memory and are rebuilt when next needed.
     fn seal(&self, segment: &Segment) -> io::Result<()> {
         match segment.seal(self.fs) {
             Ok(_) if self.open.sync_later => Ok(()),
@@ -55,9 +54,8 @@ impl Opening<'_> {
         }
     }
 
-    /// Writes the leader epochs if the walk has changed them: the recovery point will pass the
-    /// batches that they were taken from. Returns whether they are in their file; on a full disk
-    /// they are not.
+    /// Writes the leader epochs if the scan changed them, because the recovery point will pass their batches. Returns
+    /// whether the file is up to date, which it is not on a full disk.
     pub(super) fn write_epochs(&self) -> Result<bool, OpenLogError> {
         if !self.epochs_changed || self.segments.is_empty() {
             return Ok(!self.epochs_changed);

@@ -1,4 +1,4 @@
-//! Walking the segments that reach to the recovery point and beyond. Nothing on the disk is changed.
+//! Scans the segments from the recovery point on, without modifying anything on disk.
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use crate::segment::recover::Recovered;
 use crate::segment::saved::{SAVED_BYTES_MAX, SAVED_FILE, Saved};
 use crate::segment::{Segment, SegmentError};
 
-/// What a walk has found.
+/// The result of a recovery scan.
 #[derive(Debug)]
 pub(super) struct Walk {
-    /// The first segment that was walked.
+    /// Index of the first scanned segment.
     pub(super) first: usize,
-    /// The end of what is good.
+    /// The offset after the last valid batch.
     pub(super) next_offset: i64,
     pub(super) damage: Option<Damage>,
 }
 
-/// The first damaged place of a log.
+/// The first corruption in a log.
 #[derive(Debug)]
 pub(super) struct Damage {
-    /// The segment it is in.
+    /// Index of the corrupt segment.
     pub(super) segment: usize,
-    /// What is good of it.
+    /// Size of its valid prefix.
     pub(super) valid_bytes: u64,
     pub(super) error: SegmentError,
 }
@@ -31,11 +31,11 @@ pub(super) struct Damage {
 impl Opening<'_> {
     pub(super) fn walk(&mut self) -> Result<Walk, OpenLogError> {
         let mut saved = self.read_saved();
-        // Without leader epochs all batches have to be asked for theirs.
+        // Without leader epochs, all batches must be read to rebuild them.
         let from = if self.epochs.is_empty() { 0 } else { self.recovery_point(saved.as_ref()) };
         let recovery_point = self.recovery_point(saved.as_ref());
-        // A segment that ends there may not be sealed yet: what a clean stop has once saved of its
-        // indexes would be taken for all of them.
+        // Include a segment that ends exactly there. It may be unsealed, with incomplete indexes from an earlier clean
+        // shutdown.
         let after = self.segments.partition_point(|segment| segment.base_offset() < from);
         let first = after.saturating_sub(1);
         let mut next_offset = 0;
@@ -58,12 +58,12 @@ impl Opening<'_> {
         Ok(Walk { first, next_offset, damage: None })
     }
 
-    /// A segment begins where the one before it ends. Compaction takes records away at that place
-    /// too, but only before the recovery point; should its checkpoint be lost, the cleaner's says so.
+    /// Checks that a segment starts where the previous one ends. Compaction leaves gaps only below the recovery point;
+    /// the cleaner checkpoint is the fallback if that checkpoint is lost.
     fn gap_before(&self, number: usize, next_offset: i64) -> Option<Damage> {
         let before = number.checked_sub(1)?;
         let (segment, next) = (self.segments.get(before)?, self.segments.get(number)?);
-        // An empty segment's name, too, says that there was something before it.
+        // Even an empty segment's base offset proves that earlier records existed.
         let is_gap = next.base_offset() > next_offset;
         let compacted = self.open.recovery_point.max(self.open.clean_point.unwrap_or(0));
         let is_compacted = next.base_offset() <= compacted;
@@ -75,7 +75,7 @@ impl Opening<'_> {
         Some(Damage { segment: before, valid_bytes: segment.size(), error })
     }
 
-    /// What the last checkpoint has saved of the last segment, if it is of use.
+    /// Reads the active segment's indexes from the last checkpoint, if they are usable.
     fn read_saved(&self) -> Option<Saved> {
         let last = self.segments.last()?;
         let path = self.path.join(SAVED_FILE);
@@ -84,7 +84,7 @@ impl Opening<'_> {
         (fits && !self.epochs.is_empty()).then_some(saved)
     }
 
-    /// What was saved was durable before.
+    /// Returns the recovery point. Saved indexes advance it, because they cover only durable data.
     fn recovery_point(&self, saved: Option<&Saved>) -> i64 {
         self.open.recovery_point.max(saved.map_or(0, |saved| saved.next_offset))
     }
@@ -100,7 +100,7 @@ impl Opening<'_> {
         let recovered =
             segment.recover(self.fs, recovery_point, interval, saved, &mut |header| {
                 let (epoch, base_offset) = (header.partition_leader_epoch, header.base_offset);
-                // What is known already is not noted again: it would drop the epochs behind it.
+                // Reassigning a known epoch would drop the later ones.
                 if epochs.epoch_for_offset(base_offset) != Some(epoch) {
                     *changed |= epochs.assign(epoch, base_offset);
                 }

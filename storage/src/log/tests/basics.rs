@@ -1,4 +1,4 @@
-//! Append, read, roll, timestamps, retention, truncation.
+//! Tests of append, read, roll, timestamp lookup, retention and truncation.
 
 use super::*;
 use crate::log::read::ReadError;
@@ -55,13 +55,13 @@ fn a_read_keeps_to_its_limits() {
     let read = |offset, max, bound, one| log.read(offset, max, bound, one).unwrap().len();
     assert_eq!(read(0, usize::MAX, i64::MAX, false), 10 * size);
     assert_eq!(read(4, 3 * size, i64::MAX, false), 3 * size);
-    // The last batch may be cut, as in Kafka, but the first one never is.
+    // As in Kafka, the last batch may be partial, but never the first.
     assert_eq!(read(4, 3 * size - 1, i64::MAX, false), 3 * size - 1);
     assert_eq!(read(4, size - 1, i64::MAX, true), size);
     assert_eq!(read(4, size - 1, i64::MAX, false), 0);
     assert_eq!(read(18, size - 1, i64::MAX, true), size);
     assert_eq!(read(4, 0, i64::MAX, true), size);
-    // Upper bounds: nothing at or after them.
+    // The upper bound is exclusive.
     assert_eq!(read(4, usize::MAX, 8, false), 2 * size);
     assert_eq!(read(5, usize::MAX, 6, false), size);
     assert_eq!(read(8, usize::MAX, 8, true), 0);
@@ -111,7 +111,7 @@ fn segments_roll_by_the_time_of_their_records() {
     assert_eq!(log.segment_offsets(), [0]);
     append(&log, &batch(1, 1101));
     assert_eq!(log.segment_offsets(), [0, 3]);
-    // Without timestamps the clock counts.
+    // Without timestamps, the wall clock is used.
     let log = Disk::with(|config| config.segment_ms = 100).create();
     for (now_ms, segments) in [(0, 1), (100, 1), (101, 2)] {
         log.append_as_leader(&batch(1, -1), 0, RequiredAcks::None, now_ms).unwrap();
@@ -144,7 +144,7 @@ fn segments_roll_when_an_index_is_full() {
     for at in 0..7 {
         append(&log, &batch(1, at));
     }
-    // The first batch has no entry; two entries are all that 24 bytes of time index hold.
+    // The first batch has no entry, and a 24-byte time index holds two entries.
     assert_eq!(log.segment_offsets(), [0, 3, 6]);
 }
 
@@ -187,7 +187,7 @@ fn a_producer_may_repeat_but_not_skip() {
     let skipped = log.append_as_leader(&idempotent(9, 6, 1), 0, RequiredAcks::All, 0);
     assert!(matches!(skipped.unwrap_err(), AppendError::Producer(_)));
 
-    // Both after a clean restart and after a crash.
+    // Duplicates are detected after a clean restart and after a crash.
     let log = disk.restart(log);
     assert!(append(&log, &idempotent(9, 2, 3)).duplicate);
     let log = disk.open();
@@ -258,7 +258,7 @@ fn retention_by_time_size_and_start() {
     assert_eq!(deleted(&disk), 0);
     assert_eq!(batches(&log, 8).len(), 6);
 
-    // By size: as many as keep at least the limit.
+    // By size: delete only while at least `retention.bytes` remains.
     log.update_config(LogConfig {
         retention_bytes: 3 * size,
         retention_ms: -1,
@@ -314,7 +314,7 @@ fn offsets_go_on_after_retention_took_everything() {
     assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size()), (5, 5, 0));
     assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
-    // Even if nothing else was synced or checkpointed.
+    // The offset survives although nothing else was fsynced or checkpointed.
     disk.mem.crash();
     let log = disk.open();
     assert_eq!(log.log_end_offset(), 5);
@@ -338,7 +338,7 @@ fn truncation_cuts_batches_producers_epochs_and_waiters() {
     log.context.sync_queue.run_pending();
     assert!(!log.cut_to(20).unwrap());
     assert!(log.cut_to(11).unwrap());
-    // Offset 11 lies in the batch 10..12, which goes whole.
+    // Offset 11 is in the batch 10..12, which is removed entirely.
     assert_eq!((log.log_end_offset(), log.high_watermark(), log.durable_end()), (10, 10, 10));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
     assert_eq!(log.end_offset_for_epoch(2), log.end_offset_for_epoch(1));

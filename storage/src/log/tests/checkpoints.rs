@@ -1,4 +1,4 @@
-//! Checkpoints of a running log, and the recovery from them.
+//! Tests of checkpointing a running log and recovering from the checkpoint.
 
 use std::io::IoSlice;
 
@@ -13,8 +13,8 @@ fn overwrite(disk: &Disk, path: &str, position: u64, bytes: &[u8]) {
     write_all_at(&*file, &mut [IoSlice::new(bytes)], position).unwrap();
 }
 
-/// A log of more bytes than a checkpoint is worth, checkpointed, with two batches behind it, as a
-/// process leaves it that was killed. Returns the offset of the checkpoint.
+/// Builds a checkpointed log, large enough to save its indexes, with two later batches and an unclean shutdown. Returns
+/// the offset of the checkpoint.
 fn checkpointed() -> (Disk, i64) {
     let mut disk = Disk::new();
     let log = disk.create();
@@ -32,7 +32,7 @@ fn checkpointed() -> (Disk, i64) {
     (disk, offset)
 }
 
-/// Everything is there, found by offset and by time, and continues.
+/// Checks lookups by offset and timestamp, the producer state and further appends.
 fn check(log: &Arc<Log>, offset: i64) {
     assert_eq!(log.log_end_offset(), offset + 6);
     for from in [offset - 30_000, offset - 1, offset, offset + 2] {
@@ -48,7 +48,7 @@ fn check(log: &Arc<Log>, offset: i64) {
 #[test]
 fn a_recovery_walks_only_what_came_after_a_checkpoint() {
     let (disk, offset) = checkpointed();
-    // In the midst of what was durable: whoever walks there cannot but notice.
+    // Corrupt the checkpointed part, which a scan would detect.
     let third = 2 * idempotent(1, 0, 2).size() as u64;
     overwrite(&disk, LOG, third, &[0xff; 100]);
     let (log, recovery) = disk.try_open().unwrap();
@@ -56,7 +56,7 @@ fn a_recovery_walks_only_what_came_after_a_checkpoint() {
     assert_eq!(log.log_end_offset(), offset + 6);
     assert_eq!(log.active_producers().len(), 2);
     assert_eq!(batches(&log, offset), [offset, offset + 3]);
-    // The same without what was saved.
+    // Without the saved indexes, the scan detects it.
     disk.mem.remove_file(Path::new(SAVED)).unwrap();
     assert!(matches!(disk.try_open(), Err(OpenLogError::DurableDataDamaged { .. })));
 }
@@ -88,7 +88,7 @@ fn what_was_saved_badly_is_not_believed() {
         disk.mem.cut_power(PowerCut::AnyOrder, seed);
         assert!(disk.open().log_end_offset() >= offset, "{seed}");
     }
-    // Of a file that fits by its numbers, but not where the batches are.
+    // A well-formed file from another log, whose positions do not match the batches.
     let (mut disk, offset) = checkpointed();
     disk.recovery_point = 0;
     let other = Disk::new();
@@ -111,7 +111,7 @@ fn a_cut_takes_back_what_was_saved() {
     assert!(disk.names().contains(&"barnabas-active".to_owned()));
     log.cut_to(offset - 1).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
-    // Nor is it written by a checkpoint that the cut has overtaken.
+    // A truncation also deletes the file after a later checkpoint.
     log.checkpoint().unwrap();
     log.empty_to(7).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
@@ -132,7 +132,7 @@ fn old_snapshots_of_checkpoints_are_removed() {
             [format!("{:020}.snapshot", log.log_end_offset())]
         );
     }
-    // A little more is not worth it.
+    // A small append does not save the indexes again.
     append(&log, &batch(3, 0));
     let before = read_file(&disk.mem, Path::new(SAVED), 1 << 20).unwrap();
     log.checkpoint().unwrap();
@@ -162,7 +162,7 @@ fn an_epoch_is_written_down_with_its_first_record() {
     assert_eq!(log.latest_epoch().map(|latest| (latest.epoch, latest.start_offset)), Some((7, 2)));
 }
 
-/// Its epoch begins at the end then, as if it had no record yet.
+/// The epoch then starts at the log end offset, as if it had no records yet.
 #[test]
 fn an_epoch_whose_records_were_all_deleted_is_written_down_with_its_next_one() {
     let mut disk = Disk::new();
@@ -191,7 +191,7 @@ fn a_small_log_without_producers_is_closed_without_a_snapshot() {
     let log = disk.restart(log);
     assert_eq!(snapshots(&disk), ["00000000000000000005.snapshot"]);
     assert!(append(&log, &idempotent(1, 0, 2)).duplicate);
-    // To read a large one again would take a start long.
+    // A large log gets a snapshot, because replaying it would slow down startup.
     let mut disk = Disk::new();
     let log = disk.create();
     append(&log, &batch(20_000, 1));

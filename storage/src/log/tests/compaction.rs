@@ -1,4 +1,4 @@
-//! Compaction of one log: what stays, who goes on reading, and what every crash leaves.
+//! Tests of compacting one log: retained records, concurrent readers and crash safety.
 
 mod counting;
 mod reading;
@@ -38,7 +38,7 @@ fn clean(log: &Arc<Log>, now_ms: i64) -> CleanedStats {
     clean_with(log, now_ms, &limits()).unwrap()
 }
 
-/// Segments of about four batches.
+/// Returns a disk whose segments hold about four batches.
 fn disk() -> Disk {
     Disk::with(|config| {
         config.segment_bytes = 400;
@@ -68,7 +68,7 @@ fn end_transaction(log: &Arc<Log>, producer_id: i64, committed: bool) {
     log.append_end_transaction(&end, 0, RequiredAcks::Leader, 0).unwrap();
 }
 
-/// Keys over and over, tombstones, compressed batches, two producers, transactions of both kinds.
+/// Appends repeated keys, tombstones, compressed batches, two producers, and committed and aborted transactions.
 fn fill(log: &Arc<Log>) {
     for round in 0..8 {
         let value = format!("value of round {round}");
@@ -98,7 +98,7 @@ fn fill(log: &Arc<Log>) {
 
 type Record = (i64, String, Option<String>);
 
-/// What a reader with `read_committed` finds, from the start on.
+/// Returns the records that a `read_committed` consumer sees from the log start offset.
 fn committed(log: &Log) -> Vec<Record> {
     let read = log.read_committed(log.log_start_offset(), usize::MAX, true).unwrap();
     let mut found = Vec::new();
@@ -124,7 +124,7 @@ fn committed(log: &Log) -> Vec<Record> {
     found
 }
 
-/// The last value of each key.
+/// Returns the last value of each key.
 fn state(records: &[Record]) -> BTreeMap<String, String> {
     let mut state = BTreeMap::new();
     for (_, key, value) in records {
@@ -152,7 +152,7 @@ fn the_last_record_of_each_key_stays_and_a_restart_sees_the_same() {
     assert_eq!(state(&after), state(&before));
     assert!(after.iter().all(|record| before.contains(record)), "{after:?}");
     assert!(after.len() < before.len());
-    // Of each key at most one record is left in the part that was cleaned.
+    // The cleaned range has at most one record per key.
     let mut keys: Vec<&String> =
         after.iter().filter(|(offset, ..)| *offset < dirty_end).map(|(_, key, _)| key).collect();
     let count = keys.len();
@@ -161,13 +161,13 @@ fn the_last_record_of_each_key_stays_and_a_restart_sees_the_same() {
     assert_eq!(keys.len(), count);
     assert_eq!((log.clean_point(), log.log_start_offset()), (Some(dirty_end), 0));
 
-    // What has become small is put together the next time.
+    // The next cleaning merges the shrunken segments.
     assert_eq!(log.segment_count(), segments);
     log.set_clean_point(0);
     clean(&log, 10_000);
     assert!(log.segment_count() < segments && committed(&log) == after);
 
-    // After a kill, with everything that was known of the producers lost.
+    // Simulate a kill that loses all producer snapshots.
     for name in disk.names().iter().filter(|name| name.ends_with(".snapshot")) {
         disk.mem.remove_file(&Disk::path().join(name)).unwrap();
     }
@@ -216,13 +216,13 @@ fn a_reader_with_the_old_row_goes_on_with_the_old_files() {
     let log = disk.create();
     fill(&log);
     let bytes = read(&log, 0);
-    // Held since before the cleaning, never opened by this reader.
+    // A segment list from before the cleaning, whose files this reader has never opened.
     let row = log.segment_row();
     let slices = log.read(0, usize::MAX, log.high_watermark(), true).unwrap();
     clean(&log, 10_000);
     assert!(read(&log, 0) != bytes);
     assert!(slices.to_bytes().unwrap() == bytes);
-    // What was not open is not opened by a name that other bytes have now: a reader looks again.
+    // A replaced segment must not reopen its file name, which now has other contents. The reader retries instead.
     let replaced = row.iter().filter(|segment| segment.base_offset() < log.clean_point().unwrap());
     for segment in replaced {
         let error = segment.file(&disk.faulty).unwrap_err();
@@ -261,7 +261,7 @@ fn a_transaction_behind_the_end_of_a_part_stays_aborted() {
     log.roll().unwrap();
     log.flush().unwrap();
     let before = committed(&log);
-    // The map is full after three keys; the segment is written anew as a whole.
+    // The map is full after three keys, but the whole segment is rewritten.
     let limits = Limits { map_bytes: 8 * 24, load_factor: 0.4, ..limits() };
     assert_eq!(clean_with(&log, 10_000, &limits).unwrap().end_offset, 3);
     assert_eq!(committed(&log), before);
@@ -275,7 +275,7 @@ fn what_is_open_young_or_not_on_the_disk_is_left_alone() {
     let end = |log: &Log| cleanable(&log.facts(2000).unwrap(), 2000).first_uncleanable_offset;
     let active = log.segment_offsets().last().copied().unwrap();
     assert_eq!(end(&log), active);
-    // A transaction that stays open, and segments behind it.
+    // An open transaction, followed by more segments.
     let first =
         put(&log, BatchBuilder::new().transactional(true).producer(7, 0, 0), &[("t", None)]);
     for _ in 0..9 {
@@ -300,7 +300,7 @@ fn a_segment_whose_indexes_are_still_to_be_written_is_left_alone() {
     let log = disk.create();
     fill(&log);
     let base = log.segment_offsets().last().copied().unwrap();
-    // The sync came before the roll: the recovery point is where the rolled segment ends.
+    // The flush preceded the roll, so the recovery point is at the end of the rolled segment.
     log.roll().unwrap();
     assert_eq!(log.recovery_point(), log.log_end_offset());
     let end = |log: &Log| cleanable(&log.facts(2000).unwrap(), 2000).first_uncleanable_offset;
@@ -308,7 +308,7 @@ fn a_segment_whose_indexes_are_still_to_be_written_is_left_alone() {
     log.flush().unwrap();
     assert_eq!(end(&log), log.log_end_offset());
     clean(&log, 2000);
-    // Nothing writes the old indexes over the new ones later.
+    // A later flush must not overwrite the new indexes with the old ones.
     let after = committed(&log);
     put(&log, BatchBuilder::new(), &[("x", None)]);
     log.flush().unwrap();
@@ -387,7 +387,7 @@ fn a_full_disk_gives_up_before_anything_is_replaced() {
     assert!(read(&log, 0) != before);
 }
 
-/// A machine that dies at an operation that changes the disk: neither it nor any later one is done.
+/// A file system that crashes after `left` modifying operations: all later ones fail.
 #[derive(Debug, Clone)]
 struct DyingFs {
     inner: MemFs,
@@ -462,8 +462,8 @@ impl File for DyingFile {
     }
 }
 
-/// Cleans twice (with tombstones that go the second time), dying at operation `at`. Returns
-/// whether it died, and the disk.
+/// Cleans twice, so that tombstones are deleted, and crashes at operation `at`. Returns whether it crashed, the disk,
+/// the original records and the log end offset.
 fn die_at(at: usize) -> (bool, Disk, Vec<Record>, i64) {
     let disk = disk();
     let log = disk.create();
@@ -493,7 +493,7 @@ fn every_crash_leaves_a_log_with_the_same_last_values() {
                 disk.mem.crash();
             }
             let what = format!("at operation {at}, power failure: {power_cut}");
-            // The start may die too; the next one goes on where it ended.
+            // Startup may crash too, and the next one must resume the cleanup.
             for start in 0..3 {
                 let dying =
                     DyingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(start)) };
@@ -527,7 +527,7 @@ fn every_crash_leaves_a_log_with_the_same_last_values() {
 fn gaps_that_compaction_has_left_are_none_when_the_recovery_point_is_forgotten() {
     let disk = disk();
     let log = disk.create();
-    // One batch a segment, too large to be put together; nothing stays of the second.
+    // One batch per segment, too large to merge. The second segment is emptied.
     let value = "value".repeat(50);
     for key in ["a", "b", "b", "c"] {
         put(&log, BatchBuilder::new(), &[(key, Some(&value))]);
@@ -536,13 +536,13 @@ fn gaps_that_compaction_has_left_are_none_when_the_recovery_point_is_forgotten()
     log.flush().unwrap();
     clean(&log, 10_000);
     assert_eq!(batches(&log, 0), [0, 2, 3]);
-    // The policy of a topic is not known yet when its logs are opened.
+    // A topic's cleanup policy is not known yet when its logs are opened.
     let config = LogConfig::default();
     let clean_point = log.clean_point();
     let open = OpenLog { config, recovery_point: 0, clean_point, ..disk.open_log() };
     let (log, recovery) = Log::open(disk.context(), &open).unwrap();
     assert_eq!((batches(&log.lead_alone(0), 0), recovery.bytes_cut), (vec![0, 2, 3], 0));
-    // Of what nobody has compacted a gap is a loss.
+    // Without a cleaner checkpoint, a gap means lost data.
     let (log, recovery) =
         Log::open(disk.context(), &OpenLog { clean_point: None, ..open }).unwrap();
     assert_eq!(batches(&log.lead_alone(0), 0), [0]);

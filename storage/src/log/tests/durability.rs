@@ -1,4 +1,4 @@
-//! What waits for a sync, what readers see before it, and what a power cut leaves.
+//! Tests of waiting for an fsync, of visibility before it, and of the state after a power failure.
 
 use std::sync::mpsc;
 
@@ -41,7 +41,7 @@ fn readers_see_an_acks_all_batch_after_its_sync() {
     assert_eq!((first.try_recv(), second.try_recv()), (Ok(Ok(8)), Ok(Ok(8))));
     assert_eq!((log.high_watermark(), log.durable_end()), (8, 8));
     assert_eq!(*told.lock(), ["topic-0"]);
-    // What is durable is answered at once.
+    // A wait for durable records completes immediately.
     assert_eq!(wait_for(&log, 8).try_recv(), Ok(Ok(8)));
 }
 
@@ -161,7 +161,7 @@ fn a_failed_sync_is_final_and_tells_all_who_wait() {
     assert_eq!((log.durable_end(), log.high_watermark()), (0, 0));
     assert!(log.dir().offline_reason().unwrap().contains("00000000000000000000.log"));
 
-    // Never again, though the disk would say yes now.
+    // The fsync is never retried, although it would succeed now.
     let syncs = disk.faulty.count(Op::SyncData);
     assert!(wait_for(&log, 2).try_recv().unwrap().is_err());
     assert!(log.flush().is_err());

@@ -1,4 +1,4 @@
-//! Full disks and broken ones.
+//! Tests with full and failing disks.
 
 use super::*;
 use crate::fs::{Fault, Op, Rule};
@@ -16,10 +16,10 @@ fn a_full_disk_refuses_appends_until_space_is_back() {
     disk.faulty.add(Rule { path_contains: ".log".to_owned(), times: usize::MAX - 1, ..rule });
     assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
     assert!(log.dir().is_full() && !log.dir().is_offline());
-    // The part that was written is gone again.
+    // The partial write has been truncated.
     let len = disk.mem.metadata(&Disk::path().join("00000000000000000000.log")).unwrap().len;
     assert_eq!(len, log.size());
-    // No write is tried while it is full; reads and syncs go on.
+    // No write is attempted while the disk is full. Reads and fsyncs continue.
     let writes = disk.faulty.count(Op::Write);
     assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
     assert_eq!(disk.faulty.count(Op::Write), writes);
@@ -81,7 +81,7 @@ fn a_failed_write_takes_the_directory_offline() {
     assert!(matches!(refused(&log), AppendError::Write { .. }));
     assert!(matches!(refused(&log), AppendError::Unwritable(Unwritable::DirOffline { .. })));
     assert!(log.failure().is_some());
-    // What is there can still be read.
+    // Existing records remain readable.
     assert_eq!(batches(&log, 0), [0]);
 }
 

@@ -1,4 +1,4 @@
-//! A follower's log: the leader's bytes, whatever the follower's disk made of the way there.
+//! Tests of follower appends, role changes and the high watermark.
 
 use std::sync::mpsc;
 
@@ -9,14 +9,14 @@ use crate::log::high_watermark::{Committed, NotDurable};
 use crate::log::role::Role;
 use crate::log::truncate::TruncateError;
 
-/// A log that follows in epoch 0.
+/// Creates a follower in epoch 0.
 fn follower(disk: &Disk) -> Arc<Log> {
     let log = disk.create();
     log.become_follower(0);
     log
 }
 
-/// What the leader would answer to a fetch from `offset`.
+/// Returns the records of the leader's response to a fetch from `offset`.
 fn fetched(leader: &Log, offset: i64) -> Bytes {
     leader.read(offset, usize::MAX, i64::MAX, true).unwrap().to_bytes().unwrap()
 }
@@ -44,7 +44,7 @@ fn what_a_fetch_brings_is_written_at_once_and_byte_for_byte() {
         (appended.log_end_offset, appended.records, appended.bytes),
         (10, 10, records.len())
     );
-    // `partition.metadata` came with the first append.
+    // The first append also writes `partition.metadata`.
     assert!(disk.faulty.count(Op::Write) - writes <= 2);
     assert_eq!((log.high_watermark(), log.durable_end()), (0, 0));
     log.set_committed(Committed::UpTo(8));
@@ -56,7 +56,7 @@ fn what_a_fetch_brings_is_written_at_once_and_byte_for_byte() {
     assert_eq!(fetched(&log, 0), records);
     assert_eq!(log.active_producers(), leader.active_producers());
 
-    // What comes twice is passed over; an answer that is cut ends with the last whole batch.
+    // Duplicate batches are skipped, and so is a partial batch at the end of a response.
     append(&leader, &batch(1, 0));
     append(&leader, &batch(1, 0));
     let records = fetched(&leader, 8);
@@ -76,7 +76,7 @@ fn what_was_damaged_on_the_way_is_refused() {
     *records.last_mut().unwrap() ^= 1;
     let refused = log.append_as_follower(&records.into(), 0, 0);
     assert!(matches!(refused, Err(FollowerAppendError::Damaged { offset: 0, .. })));
-    // From somewhere else than this log's end.
+    // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
     log.append_as_follower(&fetched(&leader, 0), 0, 0).unwrap();
     log.truncate_to(2, 0).unwrap();
@@ -88,7 +88,7 @@ fn what_was_damaged_on_the_way_is_refused() {
     assert_eq!(log.log_end_offset(), 2);
 }
 
-/// A leader that compacts has them, also before its first record.
+/// A compacted leader has gaps, even before its first record.
 #[test]
 fn offsets_may_leave_gaps() {
     const FAR: i64 = 5 << 30;
@@ -130,7 +130,7 @@ fn nothing_of_an_earlier_leader_is_done_any_more() {
         assert!(matches!(cut, Err(TruncateError::Unwritable(error)) if is_late(&error)));
     }
     assert_eq!(log.log_end_offset(), 2);
-    // Nor is what was written with an epoch that this replica does not know of yet.
+    // Batches of an epoch that this replica does not know yet are not appended either.
     let newer = batch(2, 0).to_bytes(2, 4);
     assert_eq!(log.append_as_follower(&newer, 3, 0).unwrap().log_end_offset, 2);
 }
@@ -149,7 +149,7 @@ fn a_leader_appends_in_its_own_epoch_only() {
     assert_eq!((log.role(), log.log_end_offset()), (Role::Follower { epoch: 5 }, 0));
 }
 
-/// Followers are to have all of it before one of them leads.
+/// Followers must be able to catch up completely before one becomes leader.
 #[test]
 fn a_leader_that_resigned_takes_no_more_records_and_commits_those_it_has() {
     let log = Disk::new().create();
@@ -180,7 +180,7 @@ fn a_wait_ends_with_the_leadership_whatever_is_written_there_later() {
     log.become_leader(7);
     log.append_as_leader(&batch(2, 0), 7, RequiredAcks::All, 0).unwrap();
     log.set_committed(Committed::UpTo(2));
-    // It was on its way here all the time.
+    // A delayed wait for an append of the earlier term.
     assert_eq!(wait_for(&log, 2, 4).try_recv(), Ok(Err(NotDurable::NotLeader)));
     assert_eq!(wait_for(&log, 2, 7).try_recv(), Ok(Ok(2)));
 }
@@ -206,7 +206,7 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
         "no fsync was requested"
     );
 
-    // The others are gone. What is here has to be on the disk before anybody hears of it.
+    // The ISR has shrunk to this replica, so records must be fsynced before they are acknowledged.
     log.set_committed(Committed::Alone);
     assert_eq!((second.try_recv().is_err(), log.high_watermark()), (true, 2));
     let again = wait_for(&log, 2, 1);
@@ -224,7 +224,7 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
     assert_eq!((third.try_recv(), log.high_watermark()), (Ok(Ok(6)), 6));
 }
 
-/// With `durability=kafka` the log does not know that somebody will wait for the record.
+/// With `durability=kafka`, the append does not reveal that a waiter will follow.
 #[test]
 fn who_waited_for_others_gets_a_sync_when_they_are_gone() {
     let log = Disk::new().create();
@@ -267,7 +267,7 @@ fn alone_a_leader_syncs_and_still_waits_for_who_is_about_to_join() {
     assert_eq!((second.try_recv(), log.high_watermark()), (Ok(Ok(4)), 4));
 }
 
-/// An epoch in which nothing was written is not known to other replicas.
+/// Other replicas do not know an epoch without records.
 #[test]
 fn an_epoch_without_records_goes_when_the_log_is_cut() {
     let log = Disk::new().create();

@@ -1,4 +1,4 @@
-//! Logs whose files are closed behind their backs: two descriptors for any number of segments.
+//! Tests of logs whose files are closed on demand, with two file descriptors for any number of segments.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::log::read::{ReadError, Slices};
 
-/// Descriptors that a log gets.
+/// The file descriptor budget.
 const FEW: usize = 2;
 
-/// Small segments and two descriptors.
+/// Returns a disk with small segments and two file descriptors.
 fn disk() -> Disk {
     let mut disk = Disk::with(|config| {
         config.segment_bytes = 300;
@@ -97,7 +97,7 @@ fn a_reader_of_a_deleted_segment_gets_its_bytes_or_out_of_range() {
     assert_eq!(held.to_bytes().unwrap(), before);
     let error = log.read(0, 1, log.high_watermark(), true).unwrap_err();
     assert!(matches!(error, ReadError::OffsetOutOfRange { .. }), "{error}");
-    // Who still has the old row opens nothing, least of all a new file of an old name.
+    // A holder of the old segment list must not open a new file that has an old name.
     disk.mem.rename(&log.writer.lock().active.path(".log"), &row[1].path(".log")).unwrap();
     let error = row[1].file(log.fs()).unwrap_err().to_string();
     assert!(error.contains("the segment was deleted"), "{error}");
@@ -168,7 +168,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the log should hold: by base offset, the timestamp of a batch and its records.
+/// The expected batches: the timestamp and record count by base offset.
 #[derive(Default)]
 struct Model {
     batches: BTreeMap<i64, (i64, usize)>,
@@ -227,7 +227,7 @@ fn run(steps: &[Step]) {
             }
             Step::Truncate { at } => {
                 let Some((base, _)) = model.pick(at) else { continue };
-                // What readers hold of the end that is cut is not theirs any more, as in Kafka.
+                // As in Kafka, regions that readers hold become invalid when they are truncated.
                 held.clear();
                 log.cut_to(base).unwrap();
                 model.batches.split_off(&base);
@@ -251,7 +251,7 @@ fn run(steps: &[Step]) {
     for (slices, bytes) in held {
         assert_eq!(slices.to_bytes().unwrap(), bytes);
     }
-    // What readers have given back is closed when room is wanted.
+    // Files that readers have released are closed when descriptors are needed.
     for (base, (timestamp, records)) in model.batches {
         if base + records as i64 <= log.high_watermark() {
             check_batch(&bytes_at(&log, base), base, timestamp, records);
@@ -261,7 +261,7 @@ fn run(steps: &[Step]) {
     assert!(disk.open_files.count() <= FEW, "{} descriptors", disk.open_files.count());
 }
 
-/// One file is closed at once, the others have to be synced first.
+/// One file can be closed immediately; the others must be fsynced first.
 #[test]
 fn there_is_room_again_although_most_files_are_unsynced() {
     let append = |records| Step::Append { records, all: false };

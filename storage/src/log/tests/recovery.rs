@@ -1,4 +1,4 @@
-//! Opening after clean stops, crashes and damage.
+//! Tests of opening a log after a clean shutdown, a crash or corruption.
 
 use std::io::IoSlice;
 
@@ -13,7 +13,7 @@ fn overwrite(disk: &Disk, path: &str, position: u64, bytes: &[u8]) {
     write_all_at(&*file, &mut [IoSlice::new(bytes)], position).unwrap();
 }
 
-/// Five batches of two records, as a process leaves them that was killed.
+/// Builds five batches of two records as a killed process leaves them. Also returns the batch size.
 fn killed() -> (Disk, u64) {
     let disk = Disk::new();
     let log = disk.create();
@@ -33,7 +33,7 @@ fn a_killed_process_loses_nothing() {
     assert_eq!((log.durable_end(), log.high_watermark()), (10, 10));
     assert_eq!(log.end_offset_for_epoch(2).end_offset, 6);
     assert_eq!(log.latest_epoch().unwrap().epoch, 4);
-    // It was synced, since readers see it.
+    // Recovery has fsynced the records, because consumers see them.
     disk.mem.crash();
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8]);
 }
@@ -47,14 +47,14 @@ fn a_clean_stop_is_believed() {
     assert_eq!(log.latest_epoch().unwrap().epoch, 4);
     log.close().unwrap();
 
-    // No checksum is compared then: the damage shows to whoever reads the records.
+    // No checksum is verified, so only the consumer detects the corruption.
     overwrite(&disk, LOG, size + 70, b"!");
     disk.clean = true;
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!((recovery.segments_scanned, log.log_end_offset()), (0, 10));
 }
 
-/// A partition without records has no files yet; leading it must not want to write any.
+/// A partition without records has no files, and becoming its leader must not create any.
 #[test]
 fn a_log_that_was_led_but_never_written_stops_cleanly() {
     let disk = Disk::new();
@@ -77,7 +77,7 @@ fn a_torn_write_is_cut_off() {
         assert_eq!(append(&log, &batch(1, 0)).base_offset, 10);
         assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
     }
-    // The last batch itself, at every length.
+    // Tear the last batch at every length.
     for len in 0..killed().1 {
         let (disk, size) = killed();
         let file = disk.mem.open(Path::new(LOG), OpenMode::ReadWrite).unwrap();
@@ -87,7 +87,7 @@ fn a_torn_write_is_cut_off() {
     }
 }
 
-/// Bytes of `path`.
+/// Returns the contents of `path`.
 fn content(disk: &Disk, path: &str) -> Vec<u8> {
     crate::fs::read_file(&disk.mem, Path::new(path), 100_000).unwrap()
 }
@@ -120,14 +120,14 @@ fn a_hole_in_what_was_never_durable_is_cut_and_kept() {
         assert_eq!((recovery.bytes_cut, recovery.bytes_kept), (3 * size, 3 * size));
         assert_eq!(log.latest_epoch().unwrap().epoch, 1);
         let kept = format!("{LOG}.cut-{}", 2 * size);
-        // They are durable, and neither a restart nor a clean-up takes them away.
+        // The saved bytes are durable, and restarts do not delete them.
         disk.mem.crash();
         let log = disk.open();
         log.close().unwrap();
         disk.open();
         assert_eq!(content(&disk, &kept), before[2 * size as usize..]);
     }
-    // The leader epoch alone is not covered by any checksum.
+    // The leader epoch is the only field that no check covers.
     let (disk, size) = killed();
     overwrite(&disk, LOG, 2 * size + 12, &[0xee]);
     assert_eq!(disk.open().log_end_offset(), 10);
@@ -142,7 +142,7 @@ fn what_was_cut_at_the_same_place_before_is_not_overwritten() {
     };
     torn(b"first");
     torn(b"second");
-    // As if a crash had come between keeping and cutting.
+    // Simulate a crash between saving and truncating.
     torn(b"second");
     torn(&[b"third".as_slice(), &[0; 300]].concat());
     torn(&[0; 300]);
@@ -218,10 +218,10 @@ fn only_segments_beyond_the_recovery_point_are_scanned() {
     disk.recovery_point = log.recovery_point();
     assert_eq!(disk.recovery_point, 12);
     let (log, recovery) = disk.try_open().unwrap();
-    // The one that ends at the recovery point was not full then: its indexes are to be made.
+    // The segment that ends at the recovery point was still active then, so its indexes must be rebuilt.
     assert_eq!(recovery.segments_scanned, 2);
     assert_eq!((log.segment_count(), log.log_end_offset()), (4, 14));
-    // A hole in a sealed segment is found if that one has to be scanned.
+    // Corruption in a sealed segment is found only if that segment is scanned.
     overwrite(&disk, LOG, size as u64 + 70, b"!");
     assert!(disk.try_open().is_ok());
     (disk.recovery_point, disk.durable_end) = (2, 12);
@@ -251,7 +251,7 @@ fn a_cut_takes_later_segments_along() {
     assert_eq!((recovery.bytes_cut, recovery.bytes_kept), (6 * size as u64, 6 * size as u64));
     assert_eq!([4, 8, 12].map(|base| kept(&disk, base)), before);
 
-    // A power cut took the whole of an unsynced segment; the next one was written back.
+    // A power failure lost all of an unsynced segment, but the next one was written back.
     let disk = four_segments();
     let path = Path::new("/logs/topic-0/00000000000000000004.log");
     disk.mem.open(path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
@@ -263,7 +263,7 @@ fn a_cut_takes_later_segments_along() {
     assert_eq!(append(&log, &batch(1, 0)).base_offset, 4);
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4]);
 
-    // The name of a segment alone does not bring back what was before it.
+    // An empty segment's base offset does not extend the log over lost records.
     let disk = four_segments();
     for base in [4, 8, 12] {
         let path = format!("/logs/topic-0/{base:020}.log");
@@ -273,7 +273,7 @@ fn a_cut_takes_later_segments_along() {
     assert_eq!((log.log_end_offset(), log.segment_offsets()), (4, vec![0, 4]));
     assert!(!disk.names().iter().any(|name| name.contains(".cut-")));
 
-    // Below the durable end the same is an error.
+    // Below the durable end offset, the same gap is an error.
     let mut disk = four_segments();
     disk.mem.open(path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
     disk.durable_end = 6;
@@ -372,7 +372,7 @@ fn a_log_that_ends_before_its_start_begins_there() {
     assert_eq!(append(&log, &batch(1, 0)).base_offset, 50);
 }
 
-/// The next recovery begins behind the batches that these epochs were taken from.
+/// The next recovery starts after the batches that these epochs came from.
 #[test]
 fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
     let (mut disk, _) = killed();
@@ -382,7 +382,7 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
     disk.mem.crash();
     assert_eq!(disk.open().end_offset_for_epoch(2).end_offset, 6);
 
-    // Without room for them the recovery point stays back.
+    // If there is no space to write them, the recovery point stays behind.
     let (disk, _) = killed();
     disk.faulty.add(Rule {
         path_contains: "leader-epoch".to_owned(),

@@ -1,5 +1,5 @@
-//! Histories of two replicas, each with a disk of its own: leaders change, processes die, the power of
-//! one machine goes at a time. What was committed stays, and replicas that agree hold the same bytes.
+//! A model test of two replicas with leader changes, process kills, and power failures of one machine at a time.
+//! Committed records must survive, and replicas must converge to the same bytes.
 
 use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
@@ -15,16 +15,16 @@ enum Step {
     Append {
         records: usize,
     },
-    /// A producer's transaction goes on.
+    /// Appends to a producer's transaction.
     Data(i64),
     End(i64, bool),
-    /// The follower asks for so many bytes.
+    /// The follower fetches up to this many bytes.
     Fetch(usize),
-    /// The other one leads, if it is in sync.
+    /// The follower becomes leader, if it is in sync.
     Elect,
-    /// The process of this replica dies, and starts again.
+    /// This replica's process is killed and restarted.
     Kill(usize),
-    /// Its power goes. The other one has time to notice.
+    /// This replica loses power. The other one has time to detect it.
     CutPower(usize, PowerCut, u64),
     Sync(usize),
 }
@@ -56,7 +56,7 @@ impl Replica {
     fn start(&mut self, epoch: i32) {
         self.disk.recovery_point = self.log.recovery_point();
         self.log.context.sync_queue.abandon();
-        // A power cut may have taken all of it.
+        // A power failure may have lost the whole partition directory.
         self.log = match self.disk.mem.exists(Disk::path()).unwrap() {
             true => Log::open(self.disk.context(), &self.disk.open_log()).unwrap().0,
             false => self.disk.create(),
@@ -94,7 +94,7 @@ impl Pair {
     fn tell(&self) {
         let (leader, follower) = self.logs();
         if self.is_in_sync {
-            // What it may still have to cut off does not count.
+            // A follower that may still have to truncate does not count.
             let agreed = whole(leader, i64::MAX);
             let theirs = whole(follower, i64::MAX);
             if agreed.starts_with(&theirs) {
@@ -107,7 +107,7 @@ impl Pair {
         }
     }
 
-    /// Cuts off what the leader does not have, as followers do: by epochs.
+    /// Truncates the follower to the leader's log by comparing leader epochs.
     fn align(&self) {
         let (leader, follower) = self.logs();
         while let Some(latest) = follower.latest_epoch() {
@@ -160,7 +160,7 @@ impl Pair {
             }
             Step::CutPower(at, kind, seed) => {
                 let is_leader = at == self.leader;
-                // Of two that are in sync one is left, and makes durable what it has.
+                // If both were in sync, the survivor becomes leader and fsyncs its records.
                 let other = if is_leader && self.is_in_sync { 1 - at } else { self.leader };
                 self.is_in_sync = false;
                 if other != at {
@@ -202,7 +202,7 @@ impl Pair {
         assert_eq!((leader.high_watermark(), follower.high_watermark()), (end, end));
         assert!(whole(leader, end) == whole(follower, end));
         let producers = |log: &Log| {
-            // Of earlier batches than the last one a snapshot says nothing.
+            // Compare only the last batch of each producer.
             let known = log.active_producers();
             let known = known.iter().map(|producer| {
                 let first_offset = producer.current_txn_first_offset();

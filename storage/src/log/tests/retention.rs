@@ -1,11 +1,11 @@
-//! What retention deletes, and what it lets alone.
+//! Tests of which segments retention deletes.
 
 use parking_lot::Mutex;
 
 use super::*;
 use crate::log::locks::FreeLocks;
 
-/// A log whose segments hold one batch each.
+/// Builds a log with one batch per segment.
 fn log_of(disk: &Disk, timestamps: &[i64]) -> Arc<Log> {
     let log = disk.create();
     for timestamp in timestamps {
@@ -31,7 +31,7 @@ fn an_append_after_the_judgement_keeps_the_active_segment() {
     append(&log, &batch(1, 9_999));
     assert_eq!(log.delete(&judged, 10_000, 0).unwrap(), 0);
     assert_eq!(batches(&log, 0), [0, 2]);
-    // Judged anew it stays too: its newest record is not old.
+    // A new check keeps it too, because its newest record is recent.
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 0);
     assert_eq!(log.delete_old_segments(11_000).unwrap(), 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (3, 3));
@@ -44,7 +44,7 @@ fn records_of_the_future_keep_their_segment_and_all_behind_it() {
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 1);
     assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
     assert_eq!(log.log_start_offset(), 1);
-    // The clock jumps to and fro: nothing overflows.
+    // Extreme clock values do not overflow.
     assert_eq!(log.delete_old_segments(i64::MIN).unwrap(), 0);
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 2);
     assert_eq!(log.log_start_offset(), 3);
@@ -61,7 +61,7 @@ fn a_log_of_just_its_size_is_kept() {
         log.delete_old_segments(i64::MAX).unwrap()
     };
     assert_eq!(with(3 * of_one), 0);
-    // A segment goes only if that leaves enough, as in Kafka.
+    // As in Kafka, a segment is deleted only if `retention.bytes` remains.
     assert_eq!(with(2 * of_one + 1), 0);
     assert_eq!(with(2 * of_one), 1);
     assert_eq!(with(0), 2);
@@ -90,15 +90,14 @@ fn an_idle_active_segment_goes_when_it_is_old() {
     assert_eq!(log.delete_old_segments(1_000).unwrap(), 0);
     assert_eq!(log.delete_old_segments(1_001).unwrap(), 1);
     assert_eq!(log.segment_offsets(), [1]);
-    // The empty one that took its place stays.
+    // Its empty successor is kept.
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 0);
     log.tick(i64::MAX);
     assert!(!disk.names().iter().any(|name| name.ends_with(".deleted")));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (1, 1));
 }
 
-/// All segments go; what is known of their producer is made durable, and the log takes an append at
-/// each of the syncs.
+/// Retention deletes all segments and persists their producer state. The test appends during each fsync.
 #[test]
 fn appends_go_on_while_retention_syncs() {
     let disk = disk(1_000, -1);
@@ -125,8 +124,8 @@ fn appends_go_on_while_retention_syncs() {
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, end));
     assert_eq!(batches(&log, 4), (4..end).collect::<Vec<_>>());
 
-    // After a loss of power the producer is known, though the segments are gone; so may be the
-    // appends, of which nobody was told.
+    // After a power failure the producer is still known, although its segments are deleted. The unacknowledged appends
+    // may be lost.
     drop(log);
     disk.mem.sync_dir(Disk::path()).unwrap();
     disk.mem.crash();

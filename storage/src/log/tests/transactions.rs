@@ -1,4 +1,4 @@
-//! Transactions in one log: what is stable, what was aborted, and the index of it on the disk.
+//! Tests of transactions in one log: the last stable offset, aborted transactions and their index.
 
 use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
@@ -54,8 +54,7 @@ fn txn_index(disk: &Disk, base_offset: i64) -> Option<Vec<u8>> {
     read_file(&disk.mem, &path, 10_000).ok()
 }
 
-/// Offsets 0..14: two transactions that overlap, of which the second ends first and is aborted,
-/// and an open one behind them.
+/// Appends offsets 0..14: two overlapping transactions, of which the second aborts first, and then an open one.
 fn overlapping(log: &Arc<Log>) {
     append(log, &data(1, 0, 3));
     append(log, &data(2, 0, 4));
@@ -107,7 +106,7 @@ fn a_delayed_marker_does_not_end_the_next_transaction() {
     assert!(matches!(error, AppendError::NotLeader { epoch: 0, .. }), "{error}");
 }
 
-/// What a client's first batch of a transaction finds (KIP-890).
+/// Verification of a transaction's first batch (KIP-890).
 #[test]
 fn a_transaction_begins_only_while_its_coordinator_says_so() {
     let disk = Disk::new();
@@ -132,12 +131,12 @@ fn a_transaction_begins_only_while_its_coordinator_says_so() {
     );
     let late = data(1, 3, 1);
     let verified = guard(&late);
-    // Between the coordinator's answer and the append.
+    // The transaction ends between the verification and the append.
     abort(&log, 1);
     assert!(matches!(attempt(&late, verified), Err(AppendError::Unverified(_))));
     assert_eq!((log.last_stable_offset(), log.high_watermark()), (5, 5));
 
-    // Who is fenced hears that, and nobody else hears of sequences before there is a transaction.
+    // A stale epoch is reported before verification, but a sequence error is not.
     let newer = EndTransaction { producer_epoch: 1, ..end_of(1, false) };
     log.append_end_transaction(&newer, 0, RequiredAcks::Leader, 9).unwrap();
     let fenced = attempt(&data(1, 9, 1), Verification::Missing);
@@ -148,7 +147,7 @@ fn a_transaction_begins_only_while_its_coordinator_says_so() {
     guard(&data(2, 5, 1));
 }
 
-/// A client commits the offset after the last record that it was given.
+/// A consumer commits the offset after its last record, which may be that of a marker.
 #[test]
 fn who_has_read_all_records_is_not_behind() {
     let disk = Disk::new();
@@ -238,7 +237,7 @@ fn aborted_transactions_are_found_over_segments_and_sorted() {
     assert_eq!(log.aborted_transactions(3, 7).unwrap(), [one, two]);
     assert_eq!(log.aborted_transactions(7, 8).unwrap(), [one, three]);
     assert_eq!(log.aborted_transactions(11, 12).unwrap(), [three]);
-    // What is sealed has its file; a segment without aborted transactions has none.
+    // A sealed segment has an index file, unless it has no aborted transactions.
     assert_eq!(txn_index(&disk, 0), None);
     assert_eq!(txn_index(&disk, 3).unwrap().len(), 34);
     assert_eq!(txn_index(&disk, 7), None);
@@ -288,7 +287,7 @@ fn a_recovery_makes_the_indexes_anew_and_finds_the_open_transactions() {
     log.flush().unwrap();
     let wanted = all_aborted(&log);
     let good = txn_index(&disk, 0).unwrap();
-    // The file of a transaction that never was, and of a segment that had none.
+    // Write indexes with a transaction that never existed, also for a segment that had no index.
     for base in [0, 14] {
         let path = names::path(Disk::path(), base, TXN_INDEX_SUFFIX);
         let wrong = [good.as_slice(), &good].concat();
@@ -326,7 +325,7 @@ fn a_marker_that_is_not_seen_yet_stays_so_when_what_follows_it_is_cut() {
     append(&log, &data(1, 0, 2));
     log.flush().unwrap();
     end(&log, 1, false, RequiredAcks::All);
-    // Its snapshot knows the producer, and nothing of the marker.
+    // The roll's snapshot has the producer, but not the unreplicated marker.
     log.roll().unwrap();
     append(&log, &batch(5, 0));
     append(&log, &batch(5, 0));
@@ -346,7 +345,7 @@ fn the_index_goes_with_its_segment() {
     log.flush().unwrap();
     assert!(txn_index(&disk, 0).is_some());
     log.delete_records_before(12).unwrap();
-    // Within the open transaction: what is left of it is not stable either.
+    // The log now starts inside the open transaction, whose remainder is still unstable.
     assert_eq!(log.last_stable_offset(), 12);
     log.delete_records_before(14).unwrap();
     assert_eq!((log.delete_old_segments(0).unwrap(), all_aborted(&log)), (1, vec![]));
@@ -376,7 +375,7 @@ fn markers_of_zombies_are_refused_and_come_one_way_only() {
     let control = ValidatedBatch::internal(&marker.to_batch(0, 1, 0).unwrap()).unwrap();
     log.append_as_leader(&control, 0, RequiredAcks::Leader, 0).unwrap_err();
     assert_eq!(log.log_end_offset(), 2);
-    // What a coordinator writes in a producer's name is a part of his transaction.
+    // A coordinator's batch on behalf of a producer is part of that producer's transaction.
     let offsets = build(BatchBuilder::new().producer(1, 0, -1).transactional(true), 1, 0);
     log.append_as_coordinator(&offsets, 0, RequiredAcks::Leader, 0).unwrap();
     assert_eq!(log.last_stable_offset(), 2);
@@ -405,7 +404,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What is in the log: every entry is one record. No producer ends what he has not begun.
+/// The log as one entry per record: the producer ID and, for a marker, whether it commits.
 #[derive(Default)]
 struct Model(Vec<(i64, Option<bool>)>);
 
@@ -450,7 +449,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Data(id) => {
-                    // Without a sequence, as a coordinator writes: this is not about sequences.
+                    // Append as coordinator to avoid sequence numbers.
                     let builder = BatchBuilder::new().producer(id, 0, -1).transactional(true);
                     let batch = build(builder, 1, 7);
                     log.append_as_coordinator(&batch, 0, RequiredAcks::Leader, 0).unwrap();

@@ -1,17 +1,16 @@
-//! What a log's writer knows of what is not on stable storage yet: segments that were rolled, names in
-//! the partition's directory, records that somebody waits for.
+//! Tracks the parts of a log that are not yet durable: rolled segments, directory entries and `acks=all` batches.
 
 use std::mem;
 use std::sync::Arc;
 
 use crate::segment::Segment;
 
-/// Segments that are written no more and still have something to get to the disk, oldest first.
+/// Rolled segments that still need disk writes, oldest first.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Rolled {
-    /// Their bytes are not synced.
+    /// Segments whose data is not yet fsynced.
     pub(in crate::log) unsynced: Vec<Arc<Segment>>,
-    /// They are synced, but their indexes are not on the disk.
+    /// Fsynced segments whose indexes are not yet on disk.
     pub(in crate::log) unsealed: Vec<Arc<Segment>>,
 }
 
@@ -24,7 +23,7 @@ impl Rolled {
         self.iter().any(|segment| is_among(segment, segments))
     }
 
-    /// The segments were cut off or deleted, or are written again: nothing is to be done for them.
+    /// Stops tracking segments that were truncated, deleted or made active again.
     pub(in crate::log) fn forget(&mut self, gone: &[Arc<Segment>]) {
         self.unsynced.retain(|segment| !is_among(segment, gone));
         self.unsealed.retain(|segment| !is_among(segment, gone));
@@ -35,33 +34,33 @@ fn is_among(segment: &Arc<Segment>, segments: &[Arc<Segment>]) -> bool {
     segments.iter().any(|other| Arc::ptr_eq(other, segment))
 }
 
-/// The partition's directory, by how far one may rely on its name and on its `partition.metadata`.
+/// Durability of the partition directory's own entry and of its `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Folder {
-    /// It comes with the first append, and again where that has not come to its end: nobody would know
-    /// whose the records are.
+    /// The next append creates the directory. An incomplete creation is repeated, because records without
+    /// `partition.metadata` cannot be attributed to a topic.
     Missing,
-    /// The next sync covers it.
+    /// The next fsync covers it.
     Unsynced,
-    /// A start has found it. A power cut may still take what an earlier run has not synced.
+    /// It existed at startup. A power failure can still lose it if the previous run did not fsync it.
     Found,
     Synced,
 }
 
-/// The names that the partition's files hang on.
+/// Durability of the directory entries that the partition's files depend on.
 #[derive(Debug)]
 pub(in crate::log) struct Names {
     folder: Folder,
-    /// Files have come or gone in it since the last sync.
+    /// Files were created or removed since the last fsync.
     has_changed: bool,
 }
 
-/// Which names a sync has to make durable.
+/// The directory entries that an fsync must make durable.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct NamesToSync {
-    /// Those in the partition's directory.
+    /// The entries inside the partition directory.
     pub(in crate::log) files: bool,
-    /// That directory's own, and its `partition.metadata`.
+    /// The partition directory's own entry, and its `partition.metadata`.
     pub(in crate::log) folder: bool,
 }
 
@@ -85,7 +84,8 @@ impl Names {
         self.has_changed = true;
     }
 
-    /// Whether the journal may rely on them. If not, the next sync sees to it.
+    /// Returns whether the entries are durable, so that the journal can rely on them. If not, the next fsync covers
+    /// them.
     pub(in crate::log) fn make_reliable(&mut self) -> bool {
         if self.folder == Folder::Found {
             *self = Self { folder: Folder::Unsynced, has_changed: true };
@@ -102,13 +102,12 @@ impl Names {
     }
 }
 
-/// The `acks=all` batches that no sync has covered. Where this replica is alone, readers stop at the
-/// first.
+/// The `acks=all` batches that are not yet fsynced. If this is the only replica in the ISR, reads stop at the first.
 #[derive(Debug, Default)]
 pub(in crate::log) struct UnsyncedCommits {
-    /// The first that no sync under way will cover.
+    /// Offset of the first batch that the running fsync does not cover.
     first_waiting: Option<i64>,
-    /// The first that the sync under way will cover.
+    /// Offset of the first batch that the running fsync covers.
     first_syncing: Option<i64>,
 }
 
@@ -130,18 +129,18 @@ impl UnsyncedCommits {
         self.first_syncing = None;
     }
 
-    /// The log ends at `end` now, and no sync is under way.
+    /// Drops batches at or after the new log end offset `end`. No fsync may be running.
     pub(in crate::log) fn cut(&mut self, end: i64) {
         self.first_syncing = None;
         self.first_waiting = self.first_waiting.filter(|first| *first < end);
     }
 }
 
-/// Records since the last sync, for `flush.messages` and `flush.ms`.
+/// Records appended since the last fsync, for `flush.messages` and `flush.ms`.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Unflushed {
     pub(in crate::log) records: u64,
-    /// When the first of them came.
+    /// Append time of the first of these records.
     pub(in crate::log) since_ms: Option<i64>,
     pub(in crate::log) is_in_timer: bool,
 }

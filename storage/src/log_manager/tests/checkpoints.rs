@@ -1,4 +1,4 @@
-//! Checkpoint files: interrupted anywhere, damaged, of logs that could not be opened.
+//! Tests of checkpoint files: interrupted writes, corruption and entries of failed logs.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -70,7 +70,7 @@ fn offsets_are_checkpointed_and_read_back() {
     assert_eq!(manager.get(&partition(1)).unwrap().log_start_offset(), 3);
     let replicated = manager.get(&partition(2)).unwrap();
     assert_eq!((replicated.high_watermark(), replicated.log_end_offset()), (4, 5));
-    // Whoever is alone has all there is.
+    // The only replica in the ISR commits its whole log.
     assert_eq!(replicated.lead_alone(3).high_watermark(), 5);
 }
 
@@ -121,7 +121,7 @@ fn a_full_disk_is_tried_again() {
     manager.checkpoint_recovery_points();
     assert!(manager.dirs[0].log_dir().is_full());
     assert!(read(&machine, RECOVERY_POINT_CHECKPOINT).is_empty());
-    // There is room after all: the tick sees it, and the next checkpoint is written.
+    // The tick detects that space is available, and the next checkpoint succeeds.
     manager.tick(0);
     assert!(!manager.dirs[0].log_dir().is_full());
     manager.checkpoint_recovery_points();

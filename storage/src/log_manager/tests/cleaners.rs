@@ -1,14 +1,14 @@
-//! The settings of the cleaners' threads.
+//! Tests of reconfiguring the cleaner threads.
 
 use super::*;
 use crate::{CleanerClock, CleanerConfig};
 
-/// Tells of each look for a log to clean.
+/// Sends a message whenever a cleaner thread searches for a log to compact.
 struct Clock(mpsc::Sender<()>);
 
 impl CleanerClock for Clock {
     fn wall_ms(&self) -> i64 {
-        // Nobody may listen any more.
+        // The receiver may have been dropped.
         let _ = self.0.send(());
         0
     }
@@ -18,7 +18,7 @@ impl CleanerClock for Clock {
     }
 }
 
-/// Gives the cleaners these settings, and the news of their looks.
+/// Applies `config` and returns a channel with one message per search.
 fn configure(manager: &Arc<LogManager>, config: &CleanerConfig) -> mpsc::Receiver<()> {
     let (sender, looks) = mpsc::channel();
     manager.reconfigure_cleaner(&|| config.clone(), Arc::new(Clock(sender))).unwrap();
@@ -39,7 +39,7 @@ fn an_idle_cleaner_waits_as_long_as_configured() {
     }
 }
 
-/// A change that leaves no memory for keys stops the compaction, and takes the rest with it.
+/// A config that leaves no memory for the offset map stops compaction, but its other values still apply.
 #[test]
 fn cleaners_without_memory_do_not_run_but_know_their_settings() {
     let machine = Machine::new(&["/a"]);

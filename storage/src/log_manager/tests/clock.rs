@@ -1,4 +1,4 @@
-//! A clock that is set back, or far ahead.
+//! Tests with a wall clock that jumps backwards or forwards.
 
 use super::*;
 
@@ -19,8 +19,8 @@ fn kept_a_day(manager: &LogManager) -> Arc<Log> {
     manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any).unwrap().lead_alone(0)
 }
 
-/// As in Kafka, where retention compares the records' times with the clock: ahead of time it deletes
-/// what is old by the clock, and a clock that is set back deletes nothing.
+/// As in Kafka, retention compares record timestamps with the clock. A forward jump deletes records that appear old,
+/// and a backward jump deletes nothing.
 #[test]
 fn retention_deletes_nothing_because_the_clock_is_set_back() {
     let machine = Machine::new(&["/a"]);
@@ -32,7 +32,7 @@ fn retention_deletes_nothing_because_the_clock_is_set_back() {
         manager.tick(now_ms);
         assert_eq!(log.log_start_offset(), 0, "at {now_ms}");
     }
-    // What was written while the clock was behind is old when it is right again, and not before.
+    // The record expires only when the clock passes its retention time.
     manager.tick(NOW + 2 * DAY_MS);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (1, 1));
 }

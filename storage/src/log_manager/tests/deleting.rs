@@ -1,4 +1,4 @@
-//! Deleted partitions, strays, and names that are used again.
+//! Tests of deleted partitions, stray logs and reused partition names.
 
 use std::io::IoSlice;
 
@@ -54,7 +54,7 @@ fn a_removal_that_a_stop_cut_off_goes_on() {
     assert_eq!(folders(&machine, "-delete"), 0);
 }
 
-/// Writing the checkpoints needs the room that only the deleted files can give.
+/// Writing the checkpoints needs the space that the deleted files occupy.
 #[test]
 fn on_a_full_disk_the_files_go_before_the_checkpoints_are_written() {
     let machine = Machine::new(&["/a"]);
@@ -72,7 +72,7 @@ fn on_a_full_disk_the_files_go_before_the_checkpoints_are_written() {
     let folder = names.iter().find(|name| name.ends_with("-delete")).unwrap();
     assert_eq!(machine.names(&format!("/a/{folder}")), [""; 0]);
 
-    // The emptied folder still explains what the checkpoint says.
+    // The empty directory still accounts for the checkpoint entry.
     machine.faulty.heal();
     machine.crash(manager);
     let (manager, report) = machine.start();
@@ -82,8 +82,8 @@ fn on_a_full_disk_the_files_go_before_the_checkpoints_are_written() {
     assert_eq!(machine.start().1.failed.len(), 0);
 }
 
-/// The names of its files may reach the disk before the new name of their folder: it would be there
-/// again, without some of its records.
+/// The file removals may reach the disk before the directory rename. The partition would then reappear with records
+/// missing.
 #[test]
 fn a_partition_that_was_removed_does_not_come_back_in_part() {
     for seed in 0..100 {
@@ -177,7 +177,7 @@ fn a_log_of_another_topic_is_told_apart_and_set_aside() {
     assert!(machine.mem.exists(&aside.join("00000000000000000000.log")).unwrap());
     assert_eq!(manager.set_aside(&partition(0)).unwrap(), None);
     assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), 0);
-    // Nobody ever removes it.
+    // A stray log is never removed.
     manager.tick(i64::MAX);
     assert!(machine.mem.exists(&aside).unwrap());
 }
@@ -199,8 +199,8 @@ fn a_log_without_partition_metadata_gets_its_id_from_the_metadata() {
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(3)));
 }
 
-/// A power cut may leave what was never synced: a folder with records and without a topic id, or a
-/// folder alone. The topic may have been deleted since, and made again.
+/// A power failure can leave an unsynced directory without a topic ID, with or without records. The topic may have been
+/// deleted and recreated since.
 #[test]
 fn a_folder_that_a_power_cut_left_without_a_topic_id_is_not_that_of_a_topic() {
     for (blank, records) in [("", 3), ("\0\0\0\0", 3), ("", 0)] {

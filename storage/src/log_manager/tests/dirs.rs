@@ -1,4 +1,4 @@
-//! Several log directories: where new logs go, and what happens when one fails.
+//! Tests with several log directories: placement of new logs and directory failures.
 
 use super::*;
 use crate::files::partition_metadata;
@@ -29,7 +29,7 @@ fn new_logs_go_to_the_directory_with_the_fewest() {
     manager.delete(&partition(2), 0).unwrap();
     create(&manager, 5);
     assert_eq!(dir_of(&manager, 5), "/c");
-    // One that is full comes last.
+    // A full directory is chosen last.
     manager.dirs[1].log_dir().set_full(true);
     for number in 6..9 {
         create(&manager, number);
@@ -47,7 +47,7 @@ fn a_new_log_costs_no_disk_access() {
         create(&manager, number);
     }
     assert_eq!((machine.faulty.count(Op::Open), machine.names("/a")), (opened, names));
-    // The same log is found again.
+    // A second call returns the same log.
     assert!(Arc::ptr_eq(&create(&manager, 7), &create(&manager, 7)));
     assert_eq!(manager.logs().len(), 100);
 }
@@ -92,13 +92,13 @@ fn one_directory_that_fails_at_the_start_leaves_the_others() {
     assert_eq!(report.offline[0].0, Path::new("/b"));
     assert!(report.may_miss_logs);
     assert!(manager.get(&partition(0)).is_some() && manager.get(&partition(2)).is_some());
-    // What was opened there before is not served either, and not begun anew elsewhere.
+    // Logs that were already opened there are neither served nor recreated elsewhere.
     assert!(manager.get(&partition(1)).is_none());
     assert!(matches!(create_in(&manager, 3, Placement::Any), Err(CreateLogError::Failed { .. })));
     assert!(manager.tick(0).newly_offline.is_empty());
     append(&manager.get(&partition(0)).unwrap(), 1);
     assert!(!manager.all_offline());
-    // Only what is online is closed and marked.
+    // Only online directories get the clean shutdown marker.
     manager.close(EPOCH);
     assert!(machine.names("/a").contains(&".kafka_cleanshutdown".to_owned()));
     assert!(!machine.names("/b").contains(&".kafka_cleanshutdown".to_owned()));

@@ -1,4 +1,4 @@
-//! Faults that pass: no space for a new folder, no descriptor to sync with.
+//! Tests of transient faults: a full disk during directory creation, and running out of file descriptors.
 
 use super::*;
 use crate::fs::{Fault, Op, OpenMode, Rule};
@@ -6,7 +6,7 @@ use crate::log::Unwritable;
 
 const METADATA: &str = "/a/orders-0/partition.metadata";
 
-/// Appends and waits until it is durable, in the journal if that is its way.
+/// Appends records and returns whether they became durable, possibly through the journal.
 fn try_durably(log: &Arc<Log>, records: usize) -> bool {
     let appended =
         log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
@@ -21,7 +21,7 @@ fn fail(machine: &Machine, op: Op, path: &str, skip: usize, times: usize, fault:
     machine.faulty.add(Rule { op, path_contains, skip, times, fault });
 }
 
-/// All that was acknowledged is there after a power cut, and whose it is.
+/// Asserts that all acknowledged records and the topic ID survive a power failure.
 fn check_after_a_power_cut(machine: &Machine, manager: Arc<LogManager>, end: i64) {
     machine.crash(manager);
     let (manager, report) = machine.start();
@@ -55,7 +55,7 @@ fn a_folder_that_was_left_half_made_is_in_nobodys_way() {
     let log = create(&manager, 0);
     assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
     drop((log, manager));
-    // Its topic was deleted and made again meanwhile.
+    // The topic was deleted and recreated in the meantime.
     let (manager, report) = machine.start();
     assert_eq!(report.failed.len(), 0);
     let config = LogConfig::default();
@@ -70,7 +70,7 @@ fn a_folder_that_was_left_half_made_is_in_nobodys_way() {
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 4);
 }
 
-/// The journal is of no use to a folder that does not say whose it is.
+/// The journal cannot be replayed into a directory without a topic ID.
 #[test]
 fn a_log_whose_id_cannot_be_written_keeps_what_it_acknowledges() {
     let machine = Machine::new(&["/a"]);
@@ -92,7 +92,7 @@ fn a_log_whose_id_cannot_be_written_keeps_what_it_acknowledges() {
 fn a_sync_that_finds_no_descriptor_is_made_with_one_that_is_freed() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    // The file is written first.
+    // Skip the first open, which writes the file.
     fail(&machine, Op::Open, METADATA, 1, 2, Fault::NoDescriptor);
     fail(&machine, Op::SyncDir, "/a/orders-0", 0, 2, Fault::NoDescriptor);
     let log = create(&manager, 0);
@@ -113,7 +113,7 @@ fn a_sync_that_finds_no_descriptor_is_neither_a_success_nor_a_failed_disk() {
     assert!(matches!(log.failure(), Some(Unwritable::LogFailed { .. })), "{:?}", log.failure());
     assert_eq!((log.durable_end(), log.high_watermark()), (0, 0));
     assert!(manager.dirs[0].is_online() && try_durably(&other, 1));
-    // Not marked as clean: a start looks at it again.
+    // The directory is not marked clean, so the next startup recovers it.
     assert!(!manager.close(EPOCH));
     machine.faulty.heal();
     drop((log, other, manager));

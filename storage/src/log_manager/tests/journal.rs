@@ -1,6 +1,6 @@
-//! Durable appends through the journal, with power cuts in between.
+//! Tests of durable appends through the journal, with power failures.
 //!
-//! There are no threads here: what is queued is done by `run_pending`.
+//! These tests start no threads. `run_pending` performs the queued fsyncs.
 
 use super::*;
 use crate::fs::{Fault, Op, PowerCut, Rule};
@@ -15,7 +15,7 @@ fn machine() -> Machine {
     machine
 }
 
-/// Asks for a durable append, without doing anything for it.
+/// Appends with `acks=all` without running the queued fsync.
 fn ask(log: &Arc<Log>, records: usize) -> Answer {
     let appended =
         log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
@@ -25,7 +25,7 @@ fn ask(log: &Arc<Log>, records: usize) -> Answer {
 fn when_durable(log: &Arc<Log>, end: i64) -> Answer {
     let (sender, receiver) = mpsc::channel();
     let done = move |answer: Result<crate::Durable, _>| {
-        // Not every test wants to know.
+        // Some tests drop the receiver.
         let _ = sender.send(answer.map(|durable| durable.end()));
     };
     log.when_committed(end, 0, Box::new(done));
@@ -36,7 +36,7 @@ fn run(log: &Arc<Log>) {
     log.sync_queue().run_pending();
 }
 
-/// Logs whose names are durable: from now on they go through the journal.
+/// Creates logs whose directory entries are durable, so that later appends use the journal.
 fn settled_logs(manager: &LogManager, count: i32) -> Vec<Arc<Log>> {
     let logs: Vec<_> = (0..count).map(|number| create(manager, number)).collect();
     let asked: Vec<_> = logs.iter().map(|log| ask(log, 1)).collect();
@@ -66,7 +66,7 @@ fn twelve_logs_are_made_durable_by_one_sync_and_survive_a_power_cut() {
     for _ in 0..3 {
         let before = syncs(&machine);
         let asked: Vec<_> = logs.iter().map(|log| ask(log, 2)).collect();
-        // An ack covers what was appended before it, whoever wanted nothing.
+        // The fsync also covers `acks=1` appends that precede it.
         append(&logs[3], 1);
         assert!(asked.iter().all(|answer| answer.try_recv().is_err()));
         run(&logs[0]);
@@ -81,7 +81,7 @@ fn twelve_logs_are_made_durable_by_one_sync_and_survive_a_power_cut() {
     assert_eq!((report.logs, report.failed.len()), (12, 0));
     assert_eq!(log_of(&manager, 0).log_end_offset(), 8);
     assert_eq!(log_of(&manager, 3).log_end_offset(), 10);
-    // Nothing was durable of which nobody asked it.
+    // An `acks=1` append is not made durable.
     append(&log_of(&manager, 5), 4);
     machine.crash(manager);
     assert_eq!(log_of(&machine.start().0, 5).log_end_offset(), 7);
@@ -190,7 +190,7 @@ fn damage_in_what_the_journal_knows_to_be_durable_is_not_cut_off() {
             drop(ask(&log, 1));
             run(&log);
         }
-        // The file holds it now, and nothing else says that it was durable.
+        // After the flush, only the journal's durable end offset shows that the records were durable.
         log.sync_queue().settle_all();
         append(&log, 1);
         let file = machine
@@ -222,7 +222,7 @@ fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_i
     let (manager, report) = machine.start();
     assert!(report.recovered_dirs.is_empty());
     let logs: Vec<_> = (0..2).map(|number| log_of(&manager, number)).collect();
-    // The first durable append after a start makes sure of the names.
+    // The first durable append after startup fsyncs the directory entries.
     for end in [3, 4] {
         let asked: Vec<_> = logs.iter().map(|log| ask(log, 1)).collect();
         run(&logs[0]);
@@ -335,7 +335,7 @@ fn flush_ms_counts_acks_1_and_has_its_own_timer() {
         log.durable_end()
     };
     assert_eq!((fire(1049), fire(1050)), (1, 2));
-    // What a sync has covered in the meantime starts no other.
+    // Records that were fsynced in the meantime do not trigger another fsync.
     log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 2000).unwrap();
     log.flush().unwrap();
     log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 2040).unwrap();

@@ -1,11 +1,11 @@
-//! Folders that are missing although they held durable records.
+//! Tests of missing partition directories that held durable records.
 
 use super::*;
 use crate::files::checkpoint::offsets::{self, REPLICATION_CHECKPOINT};
 use crate::inspect::repair::{LogRepair, Repair};
 use crate::inspect::verify::{Options, Remedy, verify};
 
-/// Two durable logs, of the first of which the folder has been removed since the stop.
+/// Creates two durable logs, shuts down, and removes the first log's directory.
 fn lost() -> Machine {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
@@ -38,13 +38,13 @@ fn a_partition_whose_folder_is_missing_stays_offline_until_it_is_back() {
         let config = LogConfig::default();
         let made = manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any);
         assert!(matches!(made, Err(CreateLogError::Failed { .. })), "{made:?}");
-        // What is known of it is kept, over any stop.
+        // The checkpoint entry survives a shutdown.
         manager.checkpoint_recovery_points();
         assert!(!manager.close(EPOCH));
     }
     let (manager, _) = machine.start();
     assert!(check(&manager, 0).is_err());
-    // A topic that is deleted has lost nothing.
+    // Deleting the topic clears the failure.
     assert!(manager.delete(&partition(0), 0).unwrap());
     assert_eq!(create(&manager, 0).log_end_offset(), 0);
     assert!(manager.close(EPOCH));
@@ -56,7 +56,7 @@ fn a_partition_that_belongs_elsewhere_or_is_new_is_not_lost() {
     let (manager, _) = machine.start();
     let elsewhere = manager.check_not_lost(&partition(0), Placement::In(topic_id(9)));
     assert!(elsewhere.is_ok(), "{elsewhere:?}");
-    // A topic of that name is made after the start.
+    // A topic with that name is created after startup.
     assert_eq!(create(&manager, 0).log_end_offset(), 0);
     assert_eq!(check(&manager, 0), Ok(()));
     assert!(manager.close(EPOCH));
@@ -65,7 +65,7 @@ fn a_partition_that_belongs_elsewhere_or_is_new_is_not_lost() {
     assert_eq!(check(&manager, 0), Ok(()));
 }
 
-/// The checkpoints forget a deleted partition before its folder is gone, whatever a crash leaves.
+/// A deleted partition leaves the checkpoints before its directory is removed, regardless of crashes.
 #[test]
 fn a_deleted_partition_is_never_missed() {
     for (tick, kill) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -85,8 +85,8 @@ fn a_deleted_partition_is_never_missed() {
         } else {
             machine.crash(manager);
         }
-        // The topic was made again, and nothing had been done for it yet. The deletion itself may be
-        // lost with the power; then the folder is there.
+        // The topic was recreated but has no log yet. If the power failure undid the deletion, the directory still
+        // exists.
         let (manager, _) = machine.start();
         assert_eq!(check(&manager, 0), Ok(()), "tick {tick}, kill {kill}");
     }

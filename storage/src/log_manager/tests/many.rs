@@ -1,9 +1,9 @@
-//! Many logs in one directory: they are made durable together.
+//! Tests of syncing many logs of one log directory with a single file system sync.
 
 use super::*;
 use crate::fs::{Fault, Op, Rule};
 
-/// Enough logs to be synced together.
+/// Enough logs to sync the whole file system.
 const MANY: i32 = SYNC_TOGETHER_LOGS_MIN as i32 + 8;
 
 fn many(machine: &Machine) -> Arc<LogManager> {
@@ -55,7 +55,7 @@ fn many_logs_are_recovered_with_one_sync() {
     let after = syncs(&machine);
     assert_eq!(after[2] - before[2], 1);
     assert!(after[0] - before[0] < 10 && after[1] - before[1] < 10, "{before:?} {after:?}");
-    // Readers see it, so it must be durable, and whose it is too.
+    // The recovered records are readable, so they and the topic ID must be durable.
     machine.crash(manager);
     let (manager, _) = machine.start();
     for number in 0..MANY {
@@ -64,7 +64,7 @@ fn many_logs_are_recovered_with_one_sync() {
     }
 }
 
-/// Making and removing files is what file systems are slow at: a stop overwrites what is there.
+/// Creating and removing files is slow, so shutdown overwrites existing files.
 #[test]
 fn a_stop_after_a_recovery_makes_and_removes_no_files() {
     let machine = Machine::new(&["/a"]);
@@ -72,7 +72,7 @@ fn a_stop_after_a_recovery_makes_and_removes_no_files() {
     drop(many(&machine));
     let (manager, _) = machine.start();
     for number in 0..MANY {
-        // After an unclean stop each partition gets a new one.
+        // Each partition gets a new leader epoch after an unclean shutdown.
         create(&manager, number).become_leader(MANY + number);
     }
     let folders = || (0..MANY).map(|number| machine.names(&format!("/a/orders-{number}")));
@@ -89,7 +89,7 @@ fn a_stop_after_a_recovery_makes_and_removes_no_files() {
     assert_eq!((report.logs, report.recovered_dirs.len()), (MANY as usize, 0));
     for number in 0..MANY {
         let log = manager.get(&partition(number)).unwrap();
-        // An epoch without a record is begun again.
+        // An epoch without records is not persisted, so it starts again.
         assert_eq!((log.log_end_offset(), log.latest_epoch().unwrap().epoch), (4, number));
         log.become_leader(MANY + number);
         assert_eq!(log.latest_epoch().unwrap().start_offset, 4);

@@ -1,4 +1,4 @@
-//! A panic in one piece of work: what it takes down, and that all others go on.
+//! Tests that a panic affects only the work in which it occurs.
 
 use std::sync::atomic::AtomicBool;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::log_manager::cleaner_threads::Stop;
 use crate::{CleanerClock, CleanupPolicy};
 
-/// The next sync panics.
+/// Makes the next fsync panic.
 fn panic_at_next_sync(machine: &Machine) {
     let is_done = AtomicBool::new(false);
     machine.faulty.at_each_sync(move || {
@@ -23,7 +23,7 @@ fn in_the_journal_takes_the_directory_offline() {
     let log = create(&manager, 0);
     append(&log, 1);
     log.flush().unwrap();
-    // The journal has to say that.
+    // The tick writes the new durable end offset to the journal.
     panic_at_next_sync(&machine);
     manager.tick(0);
     assert!(log.dir().offline_reason().unwrap().contains("panic"));
@@ -77,7 +77,7 @@ fn while_a_log_is_opened_fails_that_log() {
     assert!(manager.get(failed).is_none());
 }
 
-/// A clock that panics at its first look.
+/// A clock that panics on the first call of `monotonic_ms`.
 struct Clock(AtomicBool);
 
 impl CleanerClock for Clock {
@@ -112,7 +112,7 @@ fn while_a_log_is_cleaned_ends_the_cleaning_of_that_log() {
     }
     let (clock, stop) = (Clock(AtomicBool::new(false)), Stop::default());
     let clean = || manager.clean_dirtiest(0, &stop, &clock);
-    // The first one panics, the second one is cleaned, and then there is nothing left.
+    // The first log panics, the second is compacted, and then none is left.
     assert_eq!([clean(), clean(), clean()], [false, true, false]);
     assert_eq!(manager.cleaner_status(0).uncleanable[0].1, 1);
 }

@@ -1,4 +1,4 @@
-//! What is said of a directory whose journal has not been written back yet.
+//! Tests of the offline tools on a log directory whose journal has not been replayed.
 
 use super::*;
 use crate::fs::{OpenMode, read_file, write_all_at};
@@ -10,7 +10,7 @@ use crate::journal::{JOURNAL_FILE, JournalError};
 
 const SEGMENT: &str = "/a/orders-0/00000000000000000000.log";
 
-/// A log that is durable up to offset 12, the last of it in the journal only, after a power cut.
+/// Simulates a power failure of a log that is durable up to offset 12, from offset 4 on only in the journal.
 fn cut_off() -> Machine {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
@@ -52,7 +52,7 @@ fn len(machine: &Machine) -> u64 {
 #[test]
 fn files_are_looked_at_as_the_next_start_will_find_them() {
     let machine = cut_off();
-    // A part of what was lost has reached the disk.
+    // Part of the lost data reached the disk.
     let whole = len(&machine);
     set_len(&machine, whole + 30);
     let report = seen(&machine);
@@ -69,7 +69,7 @@ fn files_are_looked_at_as_the_next_start_will_find_them() {
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 12);
 }
 
-/// Power cuts keep what they like: of two batches that are only in the journal, the second is whole.
+/// A power failure can keep any subset of writes, such as only the second of two journaled batches.
 #[test]
 fn each_batch_is_known_to_be_in_the_file_or_not() {
     let machine = cut_off();
@@ -92,7 +92,7 @@ fn each_batch_is_known_to_be_in_the_file_or_not() {
     assert!(Pending::nothing(&fs).segment(segment).unwrap().is_none());
 }
 
-/// The journal has been written back; it still knows how far the log was durable.
+/// The journal still records the durable end offset after it has been replayed.
 #[test]
 fn what_the_journal_knows_to_be_durable_is_missed() {
     let machine = cut_off();
@@ -100,7 +100,7 @@ fn what_the_journal_knows_to_be_durable_is_missed() {
     let whole = len(&machine);
     let report = seen(&machine);
     assert_eq!((report.damages, report.records), (vec![], 12));
-    // All of the last batch is gone, and then a part of the one before it.
+    // Remove the whole last batch, and later part of the previous one.
     let batch_bytes = whole / 3;
     set_len(&machine, whole - batch_bytes);
     let damage = the_damage(&machine);

@@ -1,4 +1,4 @@
-//! What is there after a clean stop and after a power cut.
+//! Tests of restarts after a clean shutdown and after a power failure.
 
 use super::*;
 use crate::fs::{Fault, Op, OpenMode, Rule};
@@ -29,7 +29,7 @@ fn after_a_clean_stop_everything_is_there_and_nothing_is_recovered() {
         assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), 3);
         assert_eq!(manager.topic_id(&partition(number)), Some(topic_id(1)));
     }
-    // The marker holds for one start only.
+    // The marker is valid for only one startup.
     assert!(!machine.names("/a").contains(&".kafka_cleanshutdown".to_owned()));
     machine.crash(manager);
     let (_, report) = machine.start();
@@ -116,7 +116,7 @@ fn a_damaged_log_is_kept_as_failed_and_the_others_are_served() {
             manager.get_or_create(&partition(0), topic_id(1), LogConfig::default(), Placement::Any);
         assert!(matches!(again, Err(CreateLogError::Failed { .. })));
         append(&manager.get(&partition(1)).unwrap(), 1);
-        // The damaged log has to be looked at at every start.
+        // The corrupt log must be recovered at every startup.
         assert!(!manager.close(EPOCH));
     }
 }
@@ -165,13 +165,13 @@ fn a_real_disk_does_as_well() {
     assert_eq!((report.logs, report.clean_broker_epoch), (2, Some(EPOCH)));
     assert_eq!(create(&manager, 1).log_end_offset(), 2);
     drop(manager);
-    // Without a clean stop, as after kill -9.
+    // No clean shutdown, as after `kill -9`.
     let (manager, report) = start();
     assert_eq!((report.logs, report.recovered_dirs.len()), (2, 1));
     assert_eq!(create(&manager, 1).log_end_offset(), 2);
 }
 
-/// Each thread waits until all others have opened a log, too.
+/// Each thread blocks until all other threads have opened a log too.
 #[test]
 fn as_many_logs_are_opened_at_a_time_as_threads_are_configured() {
     const THREADS: usize = 3;

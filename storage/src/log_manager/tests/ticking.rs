@@ -1,4 +1,4 @@
-//! Regular work: what it costs, and that it is done.
+//! Tests of the periodic work: its schedule and its disk usage.
 
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn idle_logs_cost_no_disk_access() {
     for number in 10..200 {
         create(&manager, number);
     }
-    // Everything is due for the first time, and written.
+    // Every task runs once and writes its files.
     manager.tick(0);
     manager.tick(400_000);
     let before = accesses(&machine);
@@ -56,8 +56,8 @@ fn retention_and_checkpoints_come_in_their_time() {
     assert_eq!(log.log_start_offset(), 10);
 }
 
-/// Expiry goes by the timestamps of records. A producer that writes old ones must be known when it
-/// sends a batch again, so the check comes as rarely as Kafka's.
+/// Expiration uses record timestamps. A producer of old records must still be known when it retries a batch, so the
+/// check runs as rarely as in Kafka.
 #[test]
 fn producers_of_old_records_are_known_until_the_check_is_due() {
     const TODAY: i64 = 1_000 * 86_400_000;
@@ -106,7 +106,7 @@ fn what_no_topic_knows_of_is_let_alone_by_retention() {
     manager.tick(0);
     manager.tick(300_000);
     assert_eq!(log.log_start_offset(), 0);
-    // Its topic is known after all.
+    // The broker now claims the log.
     let config = machine.config.default_log_config.clone();
     manager
         .get_or_create(&partition(0), topic_id(1), config, Placement::Any)
@@ -127,14 +127,14 @@ fn the_managers_own_thread_ticks_and_ends_with_it() {
     };
     let (reported, reports) = mpsc::channel();
     let on_report = move |report| {
-        // The test has gone on when nobody listens any more.
+        // The receiver is dropped when the test ends.
         let _ = reported.send(report);
     };
     manager.start_ticking(clock, on_report).unwrap();
     manager.dirs[1].log_dir().take_offline("broken");
     let report = reports.recv_timeout(Duration::from_secs(60)).unwrap();
     assert_eq!(report.newly_offline, [("/b".into(), "broken".to_owned())]);
-    // Closing joins the thread, which gives its end of the channel up.
+    // Closing joins the thread, which drops the sender.
     manager.close(EPOCH);
     assert!(reports.recv().is_err());
 }
@@ -162,7 +162,7 @@ fn a_checkpoint_syncs_what_a_recovery_would_have_to_walk_far_in() {
         append(&large, 30_000);
     }
     manager.checkpoint_logs();
-    // The small one is left to a recovery.
+    // The small log is left to recovery.
     assert_eq!((small.recovery_point(), large.recovery_point()), (0, 120_000));
     drop((small, large));
     machine.crash(manager);

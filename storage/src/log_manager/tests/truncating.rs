@@ -1,11 +1,11 @@
-//! Logs that are cut, as a broker does that follows a new leader, and what a start makes of it.
+//! Tests of truncating many follower logs after a leader change, and of the restart that follows.
 
 use super::*;
 use crate::fs::Op;
 
 const MANY: i32 = 40;
 
-/// Logs of four records each, durable, with recovery points on the disk, that follow now.
+/// Creates follower logs with four durable records each and checkpointed recovery points.
 fn followers(machine: &Machine) -> (Arc<LogManager>, Vec<Truncation>) {
     let (manager, _) = machine.start();
     for number in 0..MANY {
@@ -58,6 +58,6 @@ fn what_a_start_must_know_is_said_once_for_all_of_them() {
         }
         machine.faulty.count(Op::SyncData) - before
     };
-    // The recovery points and the journal.
+    // Each separate truncation fsyncs the recovery point checkpoint and the journal.
     assert_eq!(syncs_of(false) - syncs_of(true), 2 * (MANY as usize - 1));
 }

@@ -1,4 +1,4 @@
-//! The offset index (`.index`): where in the segment a record batch lies.
+//! The offset index (`.index`), which maps offsets to file positions of record batches.
 //!
 //! ```text
 //! 8 bytes an entry, big-endian:
@@ -8,7 +8,7 @@
 
 use super::IndexEntry;
 
-/// One entry.
+/// An offset index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     pub(crate) relative_offset: u32,

@@ -1,4 +1,4 @@
-//! The time index (`.timeindex`): which offset the largest timestamp so far belongs to.
+//! The time index (`.timeindex`), which maps the largest timestamp so far to its offset.
 //!
 //! ```text
 //! 12 bytes an entry, big-endian:
@@ -8,7 +8,7 @@
 
 use super::IndexEntry;
 
-/// One entry.
+/// A time index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: i64,

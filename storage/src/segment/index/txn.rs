@@ -1,15 +1,10 @@
-//! The transaction index (`.txnindex`): which transactions were aborted by a marker in this
-//! segment. Readers with `read_committed` are told of them.
+//! The transaction index (`.txnindex`), which lists the transactions whose abort markers are in this segment. Fetch
+//! responses include them for `read_committed` consumers.
 //!
-//! ```text
-//! 34 bytes an entry, big-endian (Kafka's `AbortedTxn`, version 0):
-//!   version             i16   0
-//!   producer id         i64
-//!   first offset        i64   of the transaction in this partition
-//!   last offset         i64   of its marker
-//!   last stable offset  i64   first offset of the transactions still open behind the marker,
-//!                             or the offset after it
-//! ```
+//! ```text\n34 bytes per entry, big-endian (Kafka's `AbortedTxn`, version 0):\n  version             i16   0\n
+//! producer id         i64\n  first offset        i64   of the transaction in this partition\n  last offset         i64
+//! of its marker\n  last stable offset  i64   first offset of the transactions still open after the marker,\n
+//! or the offset after the marker\n```
 //!
 //! Entries are in the order of their markers. A segment in which no transaction was aborted has no
 //! such file.
@@ -22,17 +17,17 @@ const VERSION: i16 = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
     pub producer_id: i64,
-    /// Its first record.
+    /// Offset of the first record.
     pub first_offset: i64,
-    /// Its marker.
+    /// Offset of the abort marker.
     pub last_offset: i64,
-    /// Up to here everything was decided when the marker had been written.
+    /// The last stable offset right after the marker was written.
     pub last_stable_offset: i64,
 }
 
 impl AbortedTxn {
-    /// Whether this can be an entry of a segment with this base offset, behind an entry whose
-    /// marker lies at `before`.
+    /// Returns whether this entry is valid in a segment with `base_offset`, following an entry whose marker is at
+    /// `before`.
     pub(crate) fn is_plausible(&self, base_offset: i64, before: Option<i64>) -> bool {
         self.producer_id >= 0
             && (0..self.last_offset).contains(&self.first_offset)
@@ -45,7 +40,7 @@ impl AbortedTxn {
 impl IndexEntry for AbortedTxn {
     const BYTES: usize = 34;
 
-    /// Another version is given back as an entry that is not plausible.
+    /// An unknown version decodes as an entry that fails `is_plausible`.
     fn decode(bytes: &[u8]) -> Self {
         let field = |at: usize| {
             bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |b| i64::from_be_bytes(*b))

@@ -1,14 +1,14 @@
-//! The ring of open files and the hand that goes round it.
+//! The CLOCK eviction ring of open files.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{OpenFile, Slot};
 
-/// The place of a file that is not open.
+/// The ring index of a closed file.
 pub(super) const NOWHERE: usize = usize::MAX;
 
-/// All handles that are open. Behind a lock.
+/// The ring of all open files. Protected by a lock.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     slots: Vec<Arc<Slot>>,
@@ -32,22 +32,22 @@ impl Clock {
         }
     }
 
-    /// Closes this file, if it may be closed. The caller drops it after the lock.
+    /// Evicts this file if it is unused and synced. The caller drops it after releasing the lock.
     pub(super) fn close(&mut self, slot: &Slot) -> Option<Arc<OpenFile>> {
         let file = slot.take_if_idle()?;
         self.remove(slot);
         Some(file)
     }
 
-    /// Lets the hand go on over `looks` files at most, until it has closed `wanted`. Returns those,
-    /// to be dropped after the lock, and those that were not used but have to be synced first.
+    /// Advances the hand over at most `scan_max` files until `count` are evicted. Returns the evicted files, to be
+    /// dropped after releasing the lock, and the unused files that need an fsync first.
     pub(super) fn close_unused(
         &mut self,
         wanted: usize,
         looks: usize,
     ) -> (Vec<Arc<OpenFile>>, Vec<Arc<Slot>>) {
         let (mut closed, mut unsynced) = (Vec::new(), Vec::new());
-        // Once round takes all marks away, so nothing is left to find after the second time.
+        // One revolution clears all used flags, so two are enough.
         for _ in 0..looks.min(self.slots.len().saturating_mul(2)) {
             if closed.len() >= wanted {
                 break;
@@ -62,7 +62,7 @@ impl Clock {
                 unsynced.push(slot);
                 self.hand += 1;
             } else if let Some(file) = self.close(&slot) {
-                // Another one has come to this place.
+                // Another file has moved to this index, so the hand stays.
                 closed.push(file);
             } else {
                 self.hand += 1;

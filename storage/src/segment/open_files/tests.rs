@@ -1,17 +1,17 @@
-//! Tests of the budget, on files that remember what was synced when they were closed.
+//! Tests of the open file cache, with fake files that detect being closed with unsynced writes.
 
 use std::sync::Barrier;
 use std::sync::atomic::AtomicU32;
 
 use super::*;
 
-/// What lies on the disk under one name.
+/// The on-disk state of a fake file.
 #[derive(Debug, Default)]
 struct Inode {
     written: AtomicU64,
     synced: AtomicU64,
     opened: AtomicU32,
-    /// Closed with bytes that were not synced.
+    /// Number of times the file was closed with unsynced writes.
     lost: AtomicU32,
     sync_fails: AtomicBool,
 }
@@ -26,7 +26,7 @@ impl Inode {
 #[derive(Debug)]
 struct Descriptor {
     inode: Arc<Inode>,
-    /// The number of the last write that went through it.
+    /// Sequence number of the last write through this descriptor.
     last_write: AtomicU64,
 }
 
@@ -144,7 +144,7 @@ fn a_file_is_synced_before_it_is_closed() {
         assert!(dir.files.count() <= 2);
     }
     assert_eq!(dir.lost(), 0);
-    // Those that are still open are the only ones that were not synced.
+    // Only the files that are still open are unsynced.
     let unsynced = |inode: &&Arc<Inode>| inode.synced.load(Ordering::SeqCst) == 0;
     assert_eq!(dir.inodes.iter().filter(unsynced).count(), dir.files.count());
 }
@@ -215,7 +215,7 @@ fn room_is_made_ahead_of_need() {
     });
     assert_eq!((dir.files.count(), dir.lost()), (12, 0));
     assert_eq!(*told.lock(), [("/logs".into(), 2)]);
-    // There is enough now.
+    // The count is now below the threshold.
     dir.files.make_room_ahead(&|_, _| unreachable!("nothing needs an fsync"));
 }
 
@@ -228,7 +228,7 @@ fn what_was_synced_together_is_not_synced_again() {
     }
     dir.files.make_room_ahead(&|_, _| {
         dir.inodes.iter().for_each(|inode| inode.sync());
-        // Appended meanwhile: not covered.
+        // This write comes after the sync and is not covered.
         dir.write(0);
         true
     });
@@ -237,7 +237,7 @@ fn what_was_synced_together_is_not_synced_again() {
     assert!(dir.files.count() < 14, "{}", dir.files.count());
 }
 
-/// Several threads write, read and sync, each file written by one at a time as a log's lock has it.
+/// Several threads write, read and fsync. Each file has one writer at a time, as under a log's lock.
 #[test]
 fn whatever_a_sync_has_covered_is_synced_and_nothing_is_lost() {
     const THREADS: usize = 4;

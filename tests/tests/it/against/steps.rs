@@ -1,4 +1,4 @@
-//! Steps that many scenarios share: topics, records, coordinators.
+//! Setup steps that many scenarios share: creating topics, producing and waiting for coordinators.
 
 use super::Session;
 use protocol_codec::messages::{
@@ -11,19 +11,19 @@ use tests::coordinator::{OF_GROUP, OF_SHARE, eventually, settled, wait_for_coord
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
 
-/// So many group names that every partition of the internal topic gets some.
+/// Enough group names to hash to every partition of `__consumer_offsets`.
 const NAMES_ON_ALL_PARTITIONS: usize = 400;
 
-/// The time of every record, long ago for every test run.
+/// A fixed past timestamp for all records.
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
 impl Session {
-    /// Another connection to the same broker.
+    /// Opens another connection to the same broker.
     pub(crate) fn connect(&self) -> Client {
         Client::connect(&self.bootstrap)
     }
 
-    /// A topic of its own for the scenario; returns its id.
+    /// Creates a topic, waits until it is served and returns its ID.
     pub(crate) fn topic(&mut self, name: &str, partitions: i32) -> Uuid {
         let topic = create_topic(&mut self.client, name, partitions, &[]);
         self.mask(topic.topic_id, &format!("ID OF {name}"));
@@ -31,15 +31,15 @@ impl Session {
         topic.topic_id
     }
 
-    /// Waits until everything decided so far is to be seen. Kafka's brokers follow the metadata log at
-    /// their own pace, in its order: once a new topic is served, all that came before it is too.
+    /// Waits until all earlier metadata changes are visible. Kafka's brokers apply the metadata log asynchronously but
+    /// in order, so a newly created topic acts as a barrier.
     pub(crate) fn settle(&mut self) {
         self.settled += 1;
         let name = format!("settled-{}-{}", self.name, self.settled);
         let _ = self.topic(&name, 1);
     }
 
-    /// Kafka answers CreateTopics before it serves the partitions, and shows them before that too.
+    /// Kafka responds to CreateTopics, and lists the partitions in Metadata, before it serves them.
     fn wait_until_served(&mut self, name: &str, partitions: i32) {
         let latest = |partition| list_offsets::ListOffsetsPartition {
             partition_index: partition,
@@ -84,17 +84,17 @@ impl Session {
         assert_eq!(partition.error_code, ErrorCode::None.code(), "{partition:?}");
     }
 
-    /// Waits until the coordinator of the group has loaded, and those of all others.
+    /// Waits until all group coordinator shards have loaded, including that of `group`.
     pub(crate) fn wait_for_coordinator(&mut self, group: &str) {
         wait_for_coordinator(&mut self.client, OF_GROUP, group);
-        // Each partition of the topic is loaded by itself; these names fall on all of them.
+        // Each partition of the offsets topic loads separately.
         for number in 0..NAMES_ON_ALL_PARTITIONS {
             let stranger = heartbeat::Request {
                 group_id: format!("{group}-{number}").as_str().into(),
                 member_id: "stranger".into(),
                 ..Default::default()
             };
-            // While it loads, it tells everybody that all is well.
+            // A loading coordinator responds to every heartbeat with success.
             let refused = eventually(|| {
                 (settled(|| self.client.call(4, &stranger).error_code) != 0).then_some(())
             });
@@ -102,7 +102,7 @@ impl Session {
         }
     }
 
-    /// Waits until the coordinator of what a share group has of partition 0 has loaded.
+    /// Waits until the share coordinator for `group` and partition 0 has loaded.
     pub(crate) fn wait_for_share_coordinator(&mut self, group: &str, topic_id: Uuid) {
         wait_for_coordinator(&mut self.client, OF_SHARE, &format!("{group}:{topic_id}:0"));
         let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: 0 }];
@@ -111,7 +111,7 @@ impl Session {
         let _ = settled(|| self.client.call(1, &request).results[0].partitions[0].error_code);
     }
 
-    /// Beats as a member until the group rebalances, then joins again.
+    /// Sends heartbeats until the group rebalances, then rejoins.
     pub(crate) fn await_rebalance(
         &mut self,
         group: &str,

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn by another producer than the one that has the id.
+//! AddOffsetsToTxn with a producer ID that does not own the transactional ID.
 
 use crate::against::wire;
 use protocol_codec::messages::add_offsets_to_txn::Request;

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn of a topic that is not there, and what brokers ask each other.
+//! AddPartitionsToTxn: unknown topics, and the batched versions that brokers send.
 
 use crate::against::wire;
 use protocol_codec::messages::add_partitions_to_txn::{

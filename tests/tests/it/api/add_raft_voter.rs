@@ -1,4 +1,4 @@
-//! AddRaftVoter: what cannot be is refused. `cluster/voters.rs` adds one for real.
+//! AddRaftVoter: invalid requests. `cluster/voters.rs` covers successful ones.
 
 use crate::against::wire;
 use protocol_codec::Uuid;

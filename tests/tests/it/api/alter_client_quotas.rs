@@ -1,4 +1,4 @@
-//! AlterClientQuotas: set, removed and refused, and what DescribeClientQuotas says then (KIP-546).
+//! AlterClientQuotas (KIP-546): setting, removing and rejecting quotas, checked with DescribeClientQuotas.
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::alter_client_quotas::{
@@ -6,7 +6,7 @@ use protocol_codec::messages::alter_client_quotas::{
 };
 use protocol_codec::messages::describe_client_quotas;
 
-/// `user=alice`, `client-id` for the default.
+/// Parses an entity such as `user=alice client-id`. A part without `=` is the default entity.
 fn entity(text: &str) -> Vec<EntityData> {
     let part = |part: &str| match part.split_once('=') {
         Some((kind, name)) => {
@@ -26,7 +26,7 @@ fn entry(of: &str, ops: &[(&str, Option<f64>)]) -> RequestEntryData {
     RequestEntryData { entity: entity(of), ops: ops.iter().map(op).collect() }
 }
 
-/// Kafka answers in no order of its own.
+/// Alters quotas and records the response, sorted because Kafka's order is unspecified.
 fn alter(session: &mut Session, version: i16, entries: Vec<RequestEntryData>, validate_only: bool) {
     let asked = format!("AlterClientQuotas version {version} {entries:?}");
     let mut answer = session.client.call(version, &Request { entries, validate_only });
@@ -37,7 +37,7 @@ fn alter(session: &mut Session, version: i16, entries: Vec<RequestEntryData>, va
     session.note(&asked, &answer);
 }
 
-/// All quotas whose entity has this name: each test has its own.
+/// Records the quotas whose entity contains `name`, which is unique to each test.
 fn describe(session: &mut Session, name: &str) {
     session.settle();
     let answer = session.client.call(1, &describe_client_quotas::Request::default());

@@ -1,4 +1,4 @@
-//! AlterConfigs, the old way: what is not named is gone.
+//! AlterConfigs, the non-incremental API, which resets all keys that the request omits.
 
 use crate::against::wire;
 use protocol_codec::messages::alter_configs::{AlterConfigsResource, AlterableConfig, Request};
@@ -60,7 +60,7 @@ fn all_configs_are_replaced() {
     });
 }
 
-/// Dry runs, since all scenarios share one Kafka.
+/// Uses `validate_only`, because all scenarios share one Kafka.
 #[test]
 fn what_a_broker_takes() {
     wire(|session| {

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: one node has nowhere to move anything.
+//! AlterPartitionReassignments on a single node, where only no-op and invalid reassignments are possible.
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::alter_partition_reassignments::{

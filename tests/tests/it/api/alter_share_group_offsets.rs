@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets of a group that is not there; `describe_share_group_offsets.rs` has one that is.
+//! AlterShareGroupOffsets without an existing share group. `describe_share_group_offsets.rs` covers existing ones.
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;

@@ -1,5 +1,4 @@
-//! AlterUserScramCredentials and DescribeUserScramCredentials: who has which credential afterwards, and why
-//! a change is refused.
+//! AlterUserScramCredentials: validation errors, and the resulting credentials in DescribeUserScramCredentials.
 
 use protocol_codec::messages::alter_user_scram_credentials::{
     Request, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -22,7 +21,7 @@ fn delete(name: &str, mechanism: i8) -> ScramCredentialDeletion {
     ScramCredentialDeletion { name: name.into(), mechanism }
 }
 
-/// Kafka answers in no order of its own.
+/// Alters credentials and records the response, sorted because Kafka's order is unspecified.
 pub(crate) fn alter(
     session: &mut Session,
     deletions: Vec<ScramCredentialDeletion>,

@@ -1,4 +1,4 @@
-//! ApiVersions: what is advertised is coherent, and within what Kafka has.
+//! ApiVersions: advertised version ranges and request validation.
 
 use crate::against::wire;
 use protocol_codec::messages::api_versions::Request;
@@ -6,7 +6,7 @@ use protocol_codec::{ApiKey, ErrorCode};
 use tests::barnabas::Node;
 use tests::client::Client;
 
-/// Nothing is advertised that Kafka does not have, and whole ranges only.
+/// Every advertised API is a Kafka API and has Kafka's full version range.
 #[test]
 fn ranges_are_those_of_kafka() {
     let node = Node::new();
@@ -49,7 +49,7 @@ fn names_and_versions_of_clients_are_checked() {
     });
 }
 
-/// A client that looks for another cluster or node is told to bootstrap again (KIP-1242).
+/// A client that expects another cluster or node must bootstrap again (KIP-1242).
 #[test]
 fn a_wrong_cluster_or_node_is_sent_away() {
     let node = Node::new();

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups of KIP-848, and all that are none.
+//! ConsumerGroupDescribe (KIP-848) for consumer, classic and unknown groups.
 
 use protocol_codec::messages::consumer_group_describe::Request;
 use protocol_codec::messages::describe_groups;
@@ -27,7 +27,7 @@ fn members_with_what_they_have_and_get() {
         for version in 0..=1 {
             let group_ids = names.iter().map(|name| (*name).into()).collect();
             let request = Request { group_ids, include_authorized_operations: true };
-            // Kafka's order is that of its threads.
+            // Kafka's order depends on thread scheduling.
             let mut answer = session.client.call(version, &request);
             answer.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
             session.note(&format!("version {version}"), &answer);
@@ -37,7 +37,7 @@ fn members_with_what_they_have_and_get() {
     });
 }
 
-/// Kafka says that there is no such group, and monitors take it for dead.
+/// Kafka reports such a group as dead in DescribeGroups, which misleads monitoring tools.
 #[test]
 fn older_tools_see_the_members_too() {
     let node = Node::new();

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: members join, are led to their part and go (KIP-848).
+//! ConsumerGroupHeartbeat (KIP-848): joining, reconciliation and leaving.
 
 use bytes::Bytes;
 use protocol_codec::messages::consumer_group_describe;
@@ -16,7 +16,7 @@ use super::join_group::request as join_request;
 use super::sync_group::consume_alone;
 use crate::against::{BY_ACLS, Session, wire};
 
-/// Has the members beat until each has so many partitions.
+/// Sends heartbeats until all members have the same epoch and the given partition counts.
 pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &[usize]) {
     let settled = eventually(|| {
         for member in members.iter_mut() {
@@ -29,11 +29,11 @@ pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &
     assert!(settled.is_some(), "the members never reached their expected assignments");
 }
 
-/// Makes a topic and waits until coordinators know it: Kafka's learn of it a moment after clients, and a group that has
-/// begun before is an epoch ahead.
+/// Creates a topic and waits until the coordinators know it. Kafka's coordinators see a topic slightly after clients
+/// do, and a group that starts earlier ends up one epoch ahead.
 pub(super) fn known_topic(session: &mut Session, topic: &str, partitions: i32) -> Uuid {
     let topic_id = session.topic(topic, partitions);
-    // They are told one after the other, and all of them before the next topic is served.
+    // The shards are updated in turn, but all before the next topic is served.
     session.settle();
     let group = format!("{topic}-known");
     session.wait_for_coordinator(&group);
@@ -76,7 +76,7 @@ fn what_no_group_takes() {
     });
 }
 
-/// Two members share a topic; what the second one gets the first one has to give up before.
+/// The first member must revoke partitions before the second one receives them.
 #[test]
 fn members_come_to_their_parts_and_go() {
     wire(|session| {
@@ -105,7 +105,7 @@ fn members_come_to_their_parts_and_go() {
     });
 }
 
-/// A static member has its place until it says that it goes for now; then its next self has it at once.
+/// An instance ID stays reserved until its member leaves with epoch -2. The successor then inherits the assignment.
 #[test]
 fn a_static_member_comes_back() {
     wire(|session| {
@@ -159,7 +159,7 @@ fn a_member_that_rejoins_with_a_null_regex_keeps_its_regex() {
     });
 }
 
-/// Kafka looks again every ten minutes.
+/// Not compared with Kafka, which re-resolves patterns only every ten minutes.
 #[test]
 fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
     let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
@@ -176,7 +176,7 @@ fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
     settle(client, &mut [&mut member], &[1]);
     let _ = create_topic(client, "letters-new", 2, &[]);
     settle(client, &mut [&mut member], &[3]);
-    // With its first entry the topic is no longer everybody's.
+    // The first ACL on the topic ends the default access for everyone else.
     let_read(client, "User:alice");
     settle(client, &mut [&mut member], &[1]);
     let_read(client, "User:ANONYMOUS");
@@ -184,7 +184,7 @@ fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
     broker.stop();
 }
 
-/// As Kafka Streams with the classic protocol, which has its tasks in the user data.
+/// Kafka Streams with the classic protocol, for example, stores its tasks in the user data.
 #[test]
 fn a_classic_group_goes_over_unless_its_assignor_says_more_than_partitions() {
     wire(|session| {

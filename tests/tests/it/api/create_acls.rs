@@ -1,9 +1,9 @@
-//! CreateAcls: each entry is taken or refused by itself.
+//! CreateAcls: each entry is validated separately.
 
 use crate::against::{wire, wire_by_acls};
 use protocol_codec::messages::create_acls::{AclCreation, Request};
 
-/// Alice may read a topic.
+/// Returns an ACL that allows Alice to read `topic`.
 pub(super) fn creation(topic: &str) -> AclCreation {
     AclCreation {
         resource_type: 2,

@@ -1,5 +1,4 @@
-//! CreateDelegationToken, for somebody whom nobody knows: by a PLAINTEXT listener there are no tokens. What those who
-//! have logged in get is in `security/delegation_tokens.rs`.
+//! CreateDelegationToken on a PLAINTEXT listener. `security/delegation_tokens.rs` covers authenticated clients.
 
 use protocol_codec::messages::create_delegation_token::Request;
 

@@ -1,4 +1,4 @@
-//! CreatePartitions: more partitions, and every refusal.
+//! CreatePartitions: adding partitions, and all validation errors.
 
 use crate::against::wire;
 use protocol_codec::messages::create_partitions::{

@@ -1,4 +1,4 @@
-//! CreateTopics: defaults, assignments, configs, dry runs, and every refusal.
+//! CreateTopics: defaults, assignments, configs, `validate_only` and all validation errors.
 
 use crate::against::wire;
 use protocol_codec::ErrorCode;
@@ -19,7 +19,7 @@ fn request(topics: Vec<CreatableTopic>) -> Request {
     Request { topics, timeout_ms: 30_000, validate_only: false }
 }
 
-/// Topic ids differ; configs come in no order.
+/// Clears the topic IDs and sorts the topics and configs.
 fn comparable(mut answer: Response) -> Response {
     for topic in &mut answer.topics {
         topic.topic_id = protocol_codec::Uuid::ZERO;
@@ -144,7 +144,7 @@ fn a_dry_run_creates_nothing_and_names_twice_are_refused() {
     });
 }
 
-/// Whatever the time limit: what is reported as failed was not done, or clients ask again for what is there.
+/// With any timeout, a creation that is reported as failed must not have happened, or a retry would fail.
 #[test]
 fn a_short_time_limit_leaves_nothing_behind_a_refusal() {
     wire(|session| {
@@ -155,7 +155,7 @@ fn a_short_time_limit_leaves_nothing_behind_a_refusal() {
             create.timeout_ms = 30_000;
             let second = session.client.call(7, &create).topics[0].error_code;
             let codes = [first, second].map(ErrorCode::from_code);
-            // Kafka may give up before it begins; we never do.
+            // Kafka may time out before it starts the operation. Barnabas never does.
             let honest = [
                 [Some(ErrorCode::None), Some(ErrorCode::TopicAlreadyExists)],
                 [Some(ErrorCode::RequestTimedOut), Some(ErrorCode::None)],

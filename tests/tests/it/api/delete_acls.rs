@@ -1,4 +1,4 @@
-//! DeleteAcls: what each filter finds is gone.
+//! DeleteAcls: each filter deletes the ACLs that it matches.
 
 use super::create_acls::creation;
 use crate::against::{wire, wire_by_acls};
@@ -42,7 +42,7 @@ fn each_filter_says_what_it_has_found() {
             ];
             let _ = session.ask(version, &Request { filters });
             session.settle();
-            // The one that speaks of all that begin so.
+            // The MATCH pattern type also finds the prefixed ACL.
             let _ = session.ask(version, &Request { filters: vec![filter("delete-acls-b", 2)] });
             session.settle();
             let _ = session.ask(version, &Request { filters: vec![filter("delete-acls-b", 2)] });

@@ -1,4 +1,4 @@
-//! DeleteGroups: empty ones go, living ones stay.
+//! DeleteGroups: only empty groups can be deleted.
 
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as commit;

@@ -1,4 +1,4 @@
-//! DeleteRecords: the log start moves, never back, never past the end (KIP-107).
+//! DeleteRecords (KIP-107): the log start offset advances, but never moves back or past the end.
 
 use crate::against::wire;
 use protocol_codec::messages::delete_records::{

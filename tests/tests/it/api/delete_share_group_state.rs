@@ -1,4 +1,4 @@
-//! DeleteShareGroupState for a group that has not begun; `initialize_share_group_state.rs` has one that has.
+//! DeleteShareGroupState for uninitialized state. `initialize_share_group_state.rs` covers initialized state.
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;

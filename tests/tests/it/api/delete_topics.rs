@@ -1,4 +1,4 @@
-//! DeleteTopics: by name, by id, and what is not there.
+//! DeleteTopics by name and by ID, including unknown topics.
 
 use crate::against::wire;
 use protocol_codec::Uuid;
@@ -43,7 +43,7 @@ fn by_id_and_name_in_version_6() {
     });
 }
 
-/// A topic made again under its old name is another topic: empty, with another id.
+/// A topic that is recreated under the same name is empty and has a new ID.
 #[test]
 fn a_topic_made_again_is_empty() {
     wire(|session| {

@@ -1,11 +1,11 @@
-//! DescribeAcls: entries by the resources that they speak of.
+//! DescribeAcls: filtering ACLs by each field.
 
 use super::create_acls::creation;
 use crate::against::{wire, wire_by_acls};
 use protocol_codec::messages::create_acls;
 use protocol_codec::messages::describe_acls::Request;
 
-/// What is said of a topic in some way.
+/// Returns a request for all ACLs of `topic` with this pattern type.
 fn request(topic: &str, pattern_type: i8) -> Request {
     Request {
         resource_type_filter: 2,

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: every kind of filter, strict and not, and filters that are none (KIP-546).
+//! DescribeClientQuotas (KIP-546): all match types, strict mode and invalid filters.
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::alter_client_quotas::{self, EntityData, OpData, RequestEntryData};
@@ -8,7 +8,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// Sets or removes one quota for each of some entities; of a part without `=`, for the default.
+/// Sets or removes a quota for several entities. A part without `=` is the default entity.
 fn set(session: &mut Session, remove: bool) {
     let part = |part: &str| match part.split_once('=') {
         Some((kind, name)) => {

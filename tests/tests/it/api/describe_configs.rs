@@ -1,4 +1,4 @@
-//! DescribeConfigs: values, sources, synonyms, and what is not there.
+//! DescribeConfigs: values, sources, synonyms and unknown resources.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_configs::{DescribeConfigsResource, Request, Response};
@@ -19,7 +19,7 @@ fn request(resource_type: i8, name: &str, keys: Option<&[&str]>) -> Request {
     Request { resources, include_synonyms: true, include_documentation: false }
 }
 
-/// Configs come in no order.
+/// Sorts the configs, whose order is unspecified.
 fn sorted(mut answer: Response) -> Response {
     for result in &mut answer.results {
         result.configs.sort_by(|a, b| a.name.cmp(&b.name));
@@ -44,7 +44,7 @@ fn every_version_of_a_topics_configs() {
     });
 }
 
-/// Keys whose values do not depend on where the broker runs.
+/// Compares only keys whose values do not depend on the host.
 #[test]
 fn broker_configs() {
     wire(|session| {

@@ -1,4 +1,4 @@
-//! DescribeGroups: members, states, and groups that are not there.
+//! DescribeGroups: members, states and unknown groups.
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;
@@ -11,7 +11,7 @@ fn describe(group: &str) -> Request {
     Request { groups: vec![group.into()], ..Default::default() }
 }
 
-/// Kafka answers a member's first JoinGroup before others can see the group that it makes.
+/// Kafka responds to the first JoinGroup before the new group is visible to other requests.
 pub(super) fn until_known(session: &mut Session, group: &str) {
     let is_known =
         || (session.client.call(6, &describe(group)).groups[0].error_code == 0).then_some(());
@@ -38,7 +38,7 @@ fn every_version() {
     });
 }
 
-/// The first request of a member makes the group, whatever becomes of the member.
+/// The first JoinGroup creates the group, even if the member never finishes joining.
 #[test]
 fn a_group_stays_when_its_only_member_has_gone() {
     wire(|session| {
@@ -67,7 +67,7 @@ fn a_group_stays_when_its_only_member_has_gone() {
     });
 }
 
-/// The generation that a new one takes the place of before it was assigned leaves nothing behind.
+/// A generation that is replaced before its SyncGroup leaves no stale assignment.
 #[test]
 fn assignments_while_the_group_joins_again() {
     wire(|session| {

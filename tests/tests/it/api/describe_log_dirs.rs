@@ -1,9 +1,9 @@
-//! DescribeLogDirs: which partition lies where, and how large it is.
+//! DescribeLogDirs: the directory and size of each partition.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_log_dirs::{DescribableLogDirTopic, Request, Response};
 
-/// Paths and disk sizes differ; the sizes of the partitions must not.
+/// Masks paths and disk sizes. Partition sizes must still match.
 fn comparable(mut answer: Response) -> Response {
     for result in &mut answer.results {
         result.log_dir = "DIR".into();

@@ -1,4 +1,4 @@
-//! DescribeProducers: who writes to a partition with which sequence (KIP-664).
+//! DescribeProducers (KIP-664): the active producers of a partition and their sequence numbers.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_producers::{Request, TopicRequest};

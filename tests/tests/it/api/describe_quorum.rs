@@ -1,4 +1,4 @@
-//! DescribeQuorum: who leads the metadata quorum.
+//! DescribeQuorum: the leader and voters of the metadata quorum.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_quorum::{
@@ -10,7 +10,7 @@ fn request(topic: &str) -> Request {
     Request { topics: vec![RequestTopicData { topic_name: topic.into(), partitions }] }
 }
 
-/// Offsets, epochs, times, directory ids and the controller's listener differ.
+/// Extracts the comparable fields. Offsets, epochs, times, directory IDs and listeners differ.
 fn shape(answer: &Response) -> impl std::fmt::Debug {
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.map(|partition| {

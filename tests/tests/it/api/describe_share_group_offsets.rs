@@ -1,4 +1,4 @@
-//! Describe-, Alter- and DeleteShareGroupOffsets: where a group is, and has it begin elsewhere.
+//! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets on an existing group.
 
 use super::consumer_group_heartbeat::known_topic;
 use super::share_group_heartbeat::join;
@@ -59,7 +59,7 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
         let _ = session.client.call(1, &leave);
         let _ = session.ask(0, &change(1));
         let _ = session.ask(1, &show(group));
-        // People type it.
+        // The same operations through the CLI.
         let mut said = String::new();
         for words in [
             "group describe share-offsets",

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: pages of partitions (KIP-966).
+//! DescribeTopicPartitions (KIP-966): pagination.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_topic_partitions::{Cursor, Request, TopicRequest};

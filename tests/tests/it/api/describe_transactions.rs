@@ -1,4 +1,4 @@
-//! DescribeTransactions of an id with which nothing was done.
+//! DescribeTransactions with unknown and empty transactional IDs.
 
 use crate::against::wire;
 use protocol_codec::messages::describe_transactions::Request;

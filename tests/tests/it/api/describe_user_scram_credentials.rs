@@ -1,11 +1,11 @@
-//! DescribeUserScramCredentials: mechanisms and iterations, and nothing else.
+//! DescribeUserScramCredentials, which reveals only mechanisms and iteration counts.
 
 use protocol_codec::messages::describe_user_scram_credentials::{Request, Response, UserName};
 
 use super::alter_user_scram_credentials::{alter, set};
 use crate::against::{Session, wire};
 
-/// Kafka answers in no order of its own, and may know users of other tests.
+/// Describes `users` and records the response, sorted because Kafka's order is unspecified.
 pub(crate) fn describe(session: &mut Session, users: &[&str]) {
     let named = users.iter().map(|name| UserName { name: (*name).into() }).collect();
     let mut answer = session.client.call(0, &Request { users: Some(named) });

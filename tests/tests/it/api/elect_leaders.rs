@@ -1,4 +1,4 @@
-//! ElectLeaders: on one node no election is ever needed, and that is said.
+//! ElectLeaders on a single node, where no election is ever needed.
 
 use crate::against::wire;
 use protocol_codec::messages::elect_leaders::{Request, TopicPartitions};

@@ -1,4 +1,4 @@
-//! EndTxn by somebody whom the coordinator does not know. All others are in `transactions/orders.rs`.
+//! EndTxn with a wrong producer ID. `transactions/orderings.rs` covers the other cases.
 
 use crate::against::wire;
 use protocol_codec::messages::end_txn;

@@ -1,5 +1,4 @@
-//! ExpireDelegationToken, for somebody whom nobody knows: by a PLAINTEXT listener there are no tokens. What those who
-//! have logged in get is in `security/delegation_tokens.rs`.
+//! ExpireDelegationToken on a PLAINTEXT listener. `security/delegation_tokens.rs` covers authenticated clients.
 
 use protocol_codec::messages::expire_delegation_token::Request;
 

@@ -22,7 +22,7 @@ fn request(version: i16, name: &str, id: Uuid, partitions: Vec<FetchPartition>) 
     Request { topics, min_bytes: 0, ..Default::default() }
 }
 
-/// Batches carry the time of their append and checksums over it: only sizes and offsets compare.
+/// Replaces the records with their sizes, because timestamps and checksums differ, and masks the session ID.
 fn comparable(mut answer: Response) -> (Response, Vec<usize>) {
     let mut sizes = Vec::new();
     for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -119,7 +119,7 @@ fn wrong_places_and_epochs_get_kafkas_errors() {
     });
 }
 
-/// KIP-227: after the first full answer only what changed travels.
+/// After the first full response, a fetch session returns only changed partitions (KIP-227).
 #[test]
 fn sessions_send_only_what_changed() {
     wire(|session| {
@@ -198,7 +198,7 @@ fn a_session_without_partitions_is_kept() {
     });
 }
 
-/// A fetch that waits is answered by the produce that it waited for.
+/// A produce completes a delayed fetch.
 #[test]
 fn a_waiting_fetch_is_woken() {
     wire(|session| {
@@ -213,7 +213,7 @@ fn a_waiting_fetch_is_woken() {
     });
 }
 
-/// Its sending side only: the answer still has a reader.
+/// The client shuts down only its write side, so it can still read the response.
 #[test]
 fn a_waiting_fetch_of_a_client_that_has_finished_sending_is_answered() {
     wire(|session| {

@@ -1,4 +1,4 @@
-//! FindCoordinator for groups, in every version.
+//! FindCoordinator for groups and transactional IDs, in every version.
 
 use crate::against::wire;
 use protocol_codec::messages::find_coordinator::Request;

@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions (KIP-714). Kafka serves it only where a plugin takes what clients push.
+//! GetTelemetrySubscriptions (KIP-714). Not compared with Kafka, which needs a telemetry plugin to serve it.
 
 use protocol_codec::messages::get_telemetry_subscriptions::{Request, Response};
 use protocol_codec::{ErrorCode, Uuid};
@@ -32,7 +32,7 @@ fn clients_are_asked_for_what_operators_want() {
         let keys = [("metrics", metrics), ("interval.ms", interval), ("match", matches)];
         configs::set(&mut client, (CLIENT_METRICS, name), &keys);
     }
-    // What is new is told at once.
+    // A changed subscription is returned without throttling.
     let told = subscribe(&mut client, instance);
     assert_eq!(told.requested_metrics, ["a.", "b.", "c."]);
     assert_eq!(told.push_interval_ms, 60_000);

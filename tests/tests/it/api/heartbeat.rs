@@ -1,4 +1,4 @@
-//! Heartbeat: who is still a member.
+//! Heartbeat: valid, stale and unknown members.
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: set, delete, append, subtract, and refusals (KIP-339).
+//! IncrementalAlterConfigs (KIP-339): set, delete, append, subtract and validation errors.
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::describe_configs;
@@ -101,8 +101,8 @@ fn a_topics_configs_change() {
     });
 }
 
-/// Where a value comes from, and in which form it is given back. The keys are ones that no other
-/// scenario looks at: all share one Kafka.
+/// Compares the source and the format of altered values. No other scenario uses these keys, because all share one
+/// Kafka.
 #[test]
 fn changes_are_described_as_they_were_made() {
     wire(|session| {
@@ -142,7 +142,7 @@ fn changes_are_described_as_they_were_made() {
     });
 }
 
-/// Keys that tools set on brokers while they run, beside those of `server.properties`.
+/// Covers dynamic broker configs that tools set at runtime.
 #[test]
 fn limits_of_replication_and_reporters() {
     wire(|session| {

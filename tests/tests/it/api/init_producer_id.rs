@@ -1,11 +1,11 @@
-//! InitProducerId for idempotent producers: ids are handed out once.
+//! InitProducerId for idempotent producers: each producer ID is allocated only once.
 
 use crate::against::{Session, wire};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id::{Request, Response};
 use tests::coordinator::eventually;
 
-/// Kafka fetches its first block of ids when it is first asked, and says so.
+/// Retries while Kafka is still allocating its first block of producer IDs.
 fn first(session: &mut Session, version: i16, request: &Request) -> Response {
     let busy = ErrorCode::CoordinatorLoadInProgress.code();
     let answer = eventually(|| {
@@ -36,7 +36,7 @@ fn ids_are_new_and_epochs_start_at_zero() {
     });
 }
 
-/// KIP-360 gives a producer without a transactional id a new id when it comes with an old one.
+/// Without a transactional ID, a producer that sends its old producer ID gets a new one (KIP-360).
 #[test]
 fn an_old_id_without_a_transaction_gets_an_answer() {
     wire(|session| {

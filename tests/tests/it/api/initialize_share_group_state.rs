@@ -1,5 +1,4 @@
-//! What brokers ask the coordinator of a share partition, one after the other: it begins, is read and written,
-//! and ends.
+//! The share coordinator's inter-broker APIs over the life of a share partition: initialize, read, write and delete.
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;

@@ -1,4 +1,4 @@
-//! JoinGroup: every version, member ids, protocols, and refusals.
+//! JoinGroup: all versions, member IDs, protocols and validation errors.
 
 use crate::against::{Session, wire};
 use bytes::Bytes;
@@ -20,8 +20,7 @@ pub(super) fn request(group: &str, member: &str, protocols: &[&str]) -> Request 
     }
 }
 
-/// Joins alone, with a member id when the broker wants one; returns the answer. The member's id is
-/// written down as `MEMBER`.
+/// Joins as the only member, retrying on `MemberIdRequired`, and returns the response. Masks the member ID as `MEMBER`.
 pub(super) fn join(session: &mut Session, version: i16, request: &Request) -> Response {
     let first = session.client.call(version, request);
     if !first.member_id.is_empty() {
@@ -44,7 +43,7 @@ fn every_version_joins() {
                 request.rebalance_timeout_ms = -1;
             }
             let joined = join(session, version, &request);
-            // The same member again: the leader starts the next generation.
+            // A rejoin by the leader starts the next generation.
             let again = Request { member_id: joined.member_id, ..request };
             let _ = session.ask(version, &again);
         }
@@ -80,7 +79,7 @@ fn refusals() {
     });
 }
 
-/// A static member comes back under a new id without a rebalance; its old id is fenced.
+/// A static member rejoins with a new member ID and without a rebalance. Its old member ID is fenced.
 #[test]
 fn a_static_member_comes_back() {
     wire(|session| {

@@ -9,7 +9,7 @@ fn topics_and_brokers_are_listed() {
         let _ = session.topic("resources", 1);
         for types in [vec![], vec![2], vec![4], vec![2, 4], vec![16], vec![32], vec![99]] {
             let answer = session.client.call(1, &Request { resource_types: types.clone() });
-            // Other scenarios have topics, and share groups with configs.
+            // Ignore the topics and the share group configs of other scenarios.
             let ours = |name: &str, kind| match kind {
                 2 => name == "resources",
                 32 => !name.starts_with("share-") && !name.starts_with("queue-"),

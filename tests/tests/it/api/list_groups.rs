@@ -1,4 +1,4 @@
-//! ListGroups: with filters by state and type.
+//! ListGroups with state and type filters.
 
 use super::describe_groups::until_known;
 use super::join_group::{join, request as join_request};

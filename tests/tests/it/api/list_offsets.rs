@@ -7,7 +7,7 @@ use protocol_codec::messages::produce;
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 
-/// Records with these timestamps, one batch of three and one of two.
+/// The record timestamps of two batches.
 const TIMES: [&[i64]; 2] = [&[1_000, 5_000, 3_000], &[5_000, 4_000]];
 
 fn produced(times: &[i64]) -> Bytes {
@@ -75,7 +75,7 @@ fn errors() {
     });
 }
 
-/// A debugging consumer and a follower are told of the log's end, whatever isolation they ask for.
+/// Debugging consumers and followers get the log end offset regardless of the isolation level.
 #[test]
 fn replicas_ask() {
     wire(|session| {

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: nothing is being reassigned, and that is said.
+//! ListPartitionReassignments without ongoing reassignments.
 
 use crate::against::wire;
 use protocol_codec::messages::list_partition_reassignments::{

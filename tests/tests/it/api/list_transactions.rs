@@ -1,4 +1,4 @@
-//! ListTransactions: every filter, over transactions in every state that lasts.
+//! ListTransactions: every filter, with transactions in every stable state.
 
 use crate::against::{Session, wire};
 use protocol_codec::messages::list_transactions;
@@ -7,7 +7,7 @@ use tests::client::Client;
 use tests::coordinator::settled;
 use tests::transactions::{Producer, describe};
 
-/// Where a transactional id is left.
+/// The state in which a transactional ID is left.
 #[derive(Clone, Copy, PartialEq)]
 enum Until {
     Begun,
@@ -15,7 +15,7 @@ enum Until {
     Ended { committed: bool },
 }
 
-/// Brings a transactional id to a state; returns its producer id.
+/// Drives a transactional ID to a state and returns its producer ID.
 fn bring(session: &mut Session, id: &str, until: Until) -> i64 {
     let client = &mut session.client;
     let mut producer = Producer::begin(client, id);
@@ -24,13 +24,13 @@ fn bring(session: &mut Session, id: &str, until: Until) -> i64 {
     }
     if let Until::Ended { committed } = until {
         assert_eq!(producer.end(client, 3, committed), 0);
-        // Kafka finishes a transaction after it has answered.
+        // Kafka completes the transaction after it has responded.
         let _ = describe(client, id);
     }
     producer.id
 }
 
-/// What of this scenario is listed, in an order that both brokers have.
+/// Records this scenario's transactions, sorted.
 fn list(session: &mut Session, version: i16, request: &list_transactions::Request) {
     let mut answer = session.client.call(version, request);
     answer.transaction_states.retain(|listed| listed.transactional_id.starts_with("list-"));

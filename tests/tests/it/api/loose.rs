@@ -1,5 +1,5 @@
-//! What no schema allows and Kafka takes: bytes after the end of a request, text that is not UTF-8,
-//! sizes of tagged fields that lie, null told by any negative length.
+//! Malformed requests that Kafka accepts: trailing bytes, invalid UTF-8, wrong tagged field sizes, and any negative
+//! length as null.
 
 use super::join_group::request as join;
 use super::{offset_commit, offset_fetch};
@@ -11,13 +11,13 @@ use protocol_codec::messages::{
 };
 use std::fmt::Debug;
 
-/// Stands in requests where bytes are to be sent that no string can hold.
+/// A placeholder that is replaced with invalid UTF-8 after encoding.
 const UNREADABLE: &str = "\u{1}\u{2}\u{3}\u{4}";
 
-/// Half a character of Latin-1, and an encoded surrogate.
+/// A Latin-1 character and an encoded surrogate, both invalid in UTF-8.
 const BYTES: [u8; 4] = [0xfc, 0xed, 0xa0, 0x80];
 
-/// What Java makes of them.
+/// The result of decoding these bytes in Java.
 const READ: &str = "\u{fffd}\u{fffd}";
 
 fn replace(frame: &mut [u8], from: &[u8], to: &[u8]) {
@@ -31,7 +31,7 @@ fn replace(frame: &mut [u8], from: &[u8], to: &[u8]) {
     assert!(found > 0, "{from:?} is not in the request");
 }
 
-/// The answer to a request that is altered on its way.
+/// Sends a request whose encoded frame is modified by `alter`, and returns the response.
 fn answer<R: Request>(
     session: &mut Session,
     version: i16,
@@ -42,12 +42,12 @@ fn answer<R: Request>(
     session.client.receive::<R>(version).expect("a response")
 }
 
-/// Puts [`BYTES`] in the place of [`UNREADABLE`].
+/// Replaces [`PLACEHOLDER`] with [`INVALID_UTF8`].
 fn unreadable() -> impl FnOnce(&mut Vec<u8>) {
     |frame| replace(frame, UNREADABLE.as_bytes(), &BYTES)
 }
 
-/// Asks with a request that is altered on its way, and writes the answer down.
+/// Like [`call_altered`], but records the response.
 fn ask<R: Request>(
     session: &mut Session,
     version: i16,
@@ -86,7 +86,7 @@ fn bytes_after_the_end() {
 #[test]
 fn sizes_and_nulls() {
     wire(|session| {
-        // Tagged field 0 with the text "x", which is said to have 2 bytes.
+        // Tagged field 0 holds "x" in 2 bytes, but declares 99.
         let request = fetch::Request { cluster_id: Some("x".into()), ..Default::default() };
         ask(session, 12, &request, |frame| replace(frame, &[0, 2, 2, b'x'], &[0, 99, 2, b'x']));
         let _ = session.topic("loose-null", 1);
@@ -96,7 +96,7 @@ fn sizes_and_nulls() {
             frame.extend((-7_i32).to_be_bytes());
         });
         session.note("the topic list is empty", &listed.topics.is_empty());
-        // The client names itself by a length of -2.
+        // The client ID has a length of -2.
         let none = metadata::Request { topics: Some(Vec::new()), ..Default::default() };
         ask(session, 1, &none, |frame| {
             replace(frame, b"\0\x02it", &[0xff, 0xfe]);
@@ -149,7 +149,7 @@ fn groups_and_notes_that_are_not_utf8() {
         ask(session, 8, &commit, unreadable());
         let topics = [("loose-groups", id)];
         ask(session, 7, &offset_fetch::request(7, UNREADABLE, Some(&topics)), unreadable());
-        // It is the group of this name.
+        // The group is stored under the decoded name.
         let _ = session.ask(9, &offset_fetch::request(9, READ, Some(&topics)));
         let find = find_coordinator::Request {
             coordinator_keys: vec![UNREADABLE.into()],
@@ -161,7 +161,7 @@ fn groups_and_notes_that_are_not_utf8() {
         let member = answer(session, 5, &static_member, unreadable());
         session.mask(&member.member_id, "STATIC");
         session.note("a static member", &member);
-        // The client's id, which stands in the header, becomes a part of the member's.
+        // The client ID from the header becomes part of the member ID.
         let joined = answer(session, 3, &join(READ, "", &["range"]), |frame| {
             replace(frame, b"\0\x02it", &[0, 2, 0xff, 0xfe]);
         });

@@ -1,4 +1,4 @@
-//! Metadata: all topics, named topics, ids, illegal names, and the two-step answer of auto-creation.
+//! Metadata: all topics, topics by name or ID, invalid names and auto-creation.
 
 use crate::against::wire;
 use protocol_codec::Uuid;
@@ -15,7 +15,7 @@ fn asked(names: &[&str]) -> Request {
     }
 }
 
-/// Cluster ids differ.
+/// Clears the cluster ID, which differs between the brokers.
 fn without_cluster(mut answer: Response) -> Response {
     answer.cluster_id = None;
     answer
@@ -93,7 +93,7 @@ fn operations_are_listed_when_asked_for() {
     });
 }
 
-/// The first answer is an error, the topic comes soon after it.
+/// The first response is an error, and the topic appears shortly afterwards.
 #[test]
 fn a_missing_topic_is_made_on_demand() {
     wire(|session| {

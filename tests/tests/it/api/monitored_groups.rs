@@ -1,5 +1,4 @@
-//! Groups of every kind as dashboards see them: in `/metrics` under Kafka's names, and through monitors that know
-//! classic groups only.
+//! How monitoring sees each group type: in `/metrics` under Kafka's names, and in tools that know only classic groups.
 
 use std::process::Command;
 
@@ -75,7 +74,7 @@ fn each_kind_of_group_is_counted() {
     broker.stop();
 }
 
-/// Kafka tells it that all but the classic group are dead.
+/// Kafka reports all groups except the classic one as dead to such a tool.
 #[test]
 fn an_old_monitor_sees_members_and_offsets_of_each_kind() {
     let node = Node::new();
@@ -83,7 +82,7 @@ fn an_old_monitor_sees_members_and_offsets_of_each_kind() {
     let client = &mut Client::connect(&broker.bootstrap());
     let topic = create_topic(client, "t", 2, &[]);
     wait_for_coordinator(client, OF_GROUP, "modern");
-    // Building it may take longer than the members' sessions.
+    // Build the monitor first, because that may take longer than the session timeout.
     let monitor = || Command::new(workspace().join("tests/clients/run"));
     let _ = output_of(monitor().arg("monitor"), "").ok();
 

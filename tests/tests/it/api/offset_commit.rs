@@ -1,4 +1,4 @@
-//! OffsetCommit: by strangers to an empty group, by members, and refusals.
+//! OffsetCommit: commits without membership, commits by members and validation errors.
 
 use super::join_group::{join, request as join_request};
 use crate::against::wire;

@@ -1,4 +1,4 @@
-//! OffsetDelete: committed offsets go, but not of topics that members subscribe to (KIP-496).
+//! OffsetDelete (KIP-496): deleting committed offsets, and errors for unknown groups and partitions.
 
 use super::offset_commit::request as commit;
 use crate::against::wire;
@@ -29,7 +29,7 @@ fn offsets_are_deleted() {
         ] {
             let _ = session.ask(0, &request(group, topic, partition));
         }
-        // The group is looked at even if nothing is to be deleted.
+        // The group is validated even if there is nothing to delete.
         for group in ["offset-delete-missing", "offset-delete", ""] {
             let _ = session.ask(0, &Request { group_id: group.into(), ..Default::default() });
             let _ = session.ask(0, &request(group, "offset-delete-missing", 0));

@@ -1,4 +1,4 @@
-//! OffsetFetch: what was committed, for one group or several, by name or id.
+//! OffsetFetch for one or several groups, by topic name or ID.
 
 use super::offset_commit::request as commit;
 use crate::against::wire;

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where each epoch ends (KIP-320).
+//! OffsetForLeaderEpoch (KIP-320): the end offset of each leader epoch.
 
 use crate::against::wire;
 use protocol_codec::messages::offset_for_leader_epoch::{

@@ -1,4 +1,4 @@
-//! Produce: every version, every acks, and what is refused and why.
+//! Produce: all versions, all `acks` values and validation errors.
 
 use crate::against::{Session, wire};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tests::tool::kcat;
 use tests::topics::create_topic;
 use tests::transactions::Producer;
 
-/// A time that lies in the past for every test run.
+/// A fixed past timestamp for all records.
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
 fn batch(values: &[&str]) -> Bytes {
@@ -59,7 +59,7 @@ fn a_client_that_has_finished_sending_gets_its_answers() {
     });
 }
 
-/// Asks with damaged bytes; each test gives what is damaged and how.
+/// Produces a batch that `change` has corrupted, and records the result.
 fn damaged(session: &mut Session, what: &str, change: impl Fn(&mut Vec<u8>)) {
     let mut bytes = batch(&["a", "b", "c"]).to_vec();
     change(&mut bytes);
@@ -135,7 +135,7 @@ fn wrong_places_and_acks_are_refused() {
     });
 }
 
-/// The idempotent producer's sequences: in order, repeated, with a gap.
+/// Covers in-order, duplicate and out-of-order sequence numbers.
 #[test]
 fn sequences_are_checked() {
     wire(|session| {
@@ -170,7 +170,7 @@ fn sequences_are_checked() {
     });
 }
 
-/// The time limit counts for followers: what is in the log is never reported as failed, or clients write it twice.
+/// The timeout applies only to replication. Reporting a written batch as failed would make clients duplicate it.
 #[test]
 fn no_time_limit_refuses_what_is_written() {
     wire(|session| {
@@ -184,12 +184,12 @@ fn no_time_limit_refuses_what_is_written() {
     });
 }
 
-/// Uncompressed records with these offset deltas, whatever a producer should write.
+/// Builds an uncompressed batch with arbitrary offset deltas.
 fn counting(deltas: &[u8]) -> Bytes {
     let mut bytes = batch(&vec!["v"; deltas.len()]).to_vec();
     let mut at = BATCH_OVERHEAD;
     for delta in deltas {
-        // Length, attributes and time take a byte each; small numbers are written as their double.
+        // The length, attributes and timestamp delta take one byte each. Zigzag encoding doubles small numbers.
         bytes[at + 3] = delta * 2;
         at += 1 + usize::from(bytes[at] / 2);
     }
@@ -243,7 +243,7 @@ fn consumers_read_every_record_of_repaired_batches() {
     broker.stop();
 }
 
-/// Whether a batch belongs to a transaction says its own bit.
+/// Only the batch's own attribute bit makes it transactional.
 #[test]
 fn a_transactional_id_makes_no_transaction() {
     wire(|session| {
@@ -257,7 +257,7 @@ fn a_transactional_id_makes_no_transaction() {
     });
 }
 
-/// 400 records of half a megabyte of one letter take some kilobytes on the way.
+/// 400 records of 500 kB each compress to a few kilobytes.
 #[test]
 fn a_small_batch_may_unpack_to_much() {
     wire(|session| {
@@ -272,7 +272,7 @@ fn a_small_batch_may_unpack_to_much() {
     });
 }
 
-/// What a producer is told of single records that are refused.
+/// Compares the record-level errors and their messages.
 #[test]
 fn refusals_come_in_kafkas_words() {
     wire(|session| {

@@ -1,4 +1,4 @@
-//! PushTelemetry (KIP-714): what a real client and one by hand push is at `/metrics`.
+//! PushTelemetry (KIP-714): metrics pushed by librdkafka and by a hand-written client appear in `/metrics`.
 
 use super::get_telemetry_subscriptions::subscribe;
 use protocol_codec::messages::push_telemetry::Request;
@@ -16,7 +16,7 @@ fn push(client: &mut Client, request: &Request) -> i16 {
     client.call(0, request).error_code
 }
 
-/// A message within one, of less than 128 bytes.
+/// Encodes a nested Protobuf message of less than 128 bytes.
 fn field(number: u8, message: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2, u8::try_from(message.len()).unwrap()], message].concat()
 }
@@ -59,7 +59,7 @@ fn what_clients_push_is_shown() {
         format!("kafka_client_a_b_c{{client_id=\"by-hand\",client_instance_id=\"{instance}\"");
     assert!(scrape(&address).contains(&sample), "{sample}\n{}", scrape(&address));
 
-    // A real client does it by itself.
+    // A real client pushes on its own.
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.bootstrap()).set("client.id", "real");
     let _producer: BaseProducer = config.create().unwrap();
@@ -67,7 +67,7 @@ fn what_clients_push_is_shown() {
     let pushed = eventually(|| scrape(&address).lines().any(is_its).then_some(()));
     assert!(pushed.is_some(), "{}", scrape(&address));
 
-    // The last push of a client comes when it likes, and is the last.
+    // A terminating push is not throttled, and no push may follow it.
     let metrics = vec![0; 20_001].into();
     let too_large = Request { terminating: true, metrics, ..request.clone() };
     assert_eq!(push(&mut client, &too_large), i16::from(ErrorCode::TelemetryTooLarge));

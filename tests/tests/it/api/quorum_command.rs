@@ -1,4 +1,4 @@
-//! QuorumCommand: a command for the controller of another node, and of nobody else. `cluster.rs` shows what comes of it.
+//! QuorumCommand, which forwards commands between nodes, is not served to clients. `cluster.rs` covers its use.
 
 use protocol_codec::messages::quorum_command::Request;
 

@@ -1,4 +1,4 @@
-//! QuorumFetch: the metadata for a broker that is no controller, and for nobody else. `cluster/roles.rs` shows what comes of it.
+//! QuorumFetch, which replicates metadata to brokers, is not served to clients. `cluster/roles.rs` covers its use.
 
 use protocol_codec::messages::quorum_fetch::Request;
 use tests::barnabas::Node;

@@ -1,4 +1,4 @@
-//! QuorumHello: a greeting of another node, and of nobody else. `cluster.rs` shows what comes of it.
+//! QuorumHello, the handshake between nodes, is not served to clients. `cluster.rs` covers its use.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_hello::Request;
@@ -13,7 +13,7 @@ fn a_client_gets_nothing_by_it() {
     super::gets_a_client_nothing(&Request::default());
 }
 
-/// It does not know yet what others may do.
+/// Before bootstrap the node has no ACLs.
 #[test]
 fn a_node_that_looks_for_its_cluster_greets_super_users_only() {
     let controllers = NODES.map(|_| format!("127.0.0.1:{}", free_port()));

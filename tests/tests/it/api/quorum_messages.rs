@@ -1,4 +1,4 @@
-//! QuorumMessages: raft's messages of another node, and of nobody else. `cluster.rs` shows what comes of it.
+//! QuorumMessages, which carries Raft messages, is not served to clients. `cluster.rs` covers its use.
 
 use protocol_codec::messages::quorum_messages::Request;
 

@@ -1,5 +1,4 @@
-//! ReadShareGroupStateSummary for a partition in which the group has not begun; `initialize_share_group_state.rs`
-//! has one in which it has.
+//! ReadShareGroupStateSummary for uninitialized state. `initialize_share_group_state.rs` covers initialized state.
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::wire;

@@ -1,4 +1,4 @@
-//! RemoveRaftVoter: what cannot be is refused. `cluster/voters.rs` removes one for real.
+//! RemoveRaftVoter: invalid requests. `cluster/voters.rs` covers successful ones.
 
 use crate::against::wire;
 use protocol_codec::Uuid;

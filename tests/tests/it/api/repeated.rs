@@ -1,5 +1,5 @@
-//! What a request names twice: each API has its own answer to it, and ours are Kafka's. Only where
-//! a few bytes ask for much does Kafka repeat itself and we do not: there the distinct answers count.
+//! Requests with duplicate entries, which each API handles as Kafka does. Where duplicates would amplify the response,
+//! Barnabas removes them and Kafka does not, so only distinct entries are compared.
 
 use crate::against::{Session, wire};
 use protocol_codec::Uuid;
@@ -12,7 +12,7 @@ use protocol_codec::messages::{
 };
 use protocol_codec::wire::Records;
 
-/// The answers without those that repeat an earlier one.
+/// Removes duplicates and keeps the order.
 fn distinct<T: PartialEq>(answers: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut distinct = Vec::new();
     for answer in answers {
@@ -23,7 +23,6 @@ fn distinct<T: PartialEq>(answers: impl IntoIterator<Item = T>) -> Vec<T> {
     distinct
 }
 
-/// Twice in one list.
 fn twice<T: Clone>(one: T) -> Vec<T> {
     vec![one.clone(), one]
 }

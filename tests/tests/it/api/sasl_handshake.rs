@@ -1,4 +1,4 @@
-//! SaslHandshake where there is no SASL; where there is, `security/sasl.rs` asks.
+//! SaslHandshake on a listener without SASL. `security/sasl.rs` covers SASL listeners.
 
 use crate::against::wire;
 use protocol_codec::messages::sasl_handshake::Request;

@@ -1,4 +1,4 @@
-//! ShareAcknowledge: what a member may say of records, and what not.
+//! ShareAcknowledge: valid and invalid acknowledgements.
 
 use super::consumer_group_heartbeat::known_topic;
 use super::share_fetch::{fetch, get};
@@ -12,7 +12,7 @@ use tests::share_member::begin_at_start;
 #[test]
 fn records_are_accepted_released_and_rejected_as_in_kafka() {
     wire(|session| {
-        // Before the topic: who knows that, knows this.
+        // Set before creating the topic, so that a broker that knows the topic also has the config.
         begin_at_start(&mut session.client, "share-said");
         let topic_id = known_topic(session, "share-said", 1);
         let member = ("share-said", "AAAAAAAAAAAAAAAAAAAAAQ");

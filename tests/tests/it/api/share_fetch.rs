@@ -1,4 +1,4 @@
-//! ShareFetch: sessions, and which records a member gets.
+//! ShareFetch: share sessions and record acquisition.
 
 use super::consumer_group_heartbeat::known_topic;
 use super::share_group_heartbeat::join;
@@ -13,7 +13,7 @@ use tests::client::Client;
 use tests::coordinator::eventually;
 use tests::share_member::begin_at_start;
 
-/// A fetch of one partition, without waiting.
+/// Builds a ShareFetch request for partition 0 with a short wait.
 pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Request {
     let partition = FetchPartition { partition_index: 0, acknowledgement_batches: Vec::new() };
     Request {
@@ -29,7 +29,7 @@ pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Re
     }
 }
 
-/// Goes on with a session until the member gets records. Gives the epoch after that, and what it got.
+/// Fetches until the member acquires records. Returns the next session epoch and the partition data.
 pub(super) fn get(
     session: &mut Session,
     (group, member): (&str, &str),
@@ -70,7 +70,7 @@ fn sessions_are_numbered_as_in_kafka() {
 #[test]
 fn what_a_member_gets_no_other_gets() {
     wire(|session| {
-        // Before the topic: who knows that, knows this.
+        // Set before creating the topic, so that a broker that knows the topic also has the config.
         begin_at_start(&mut session.client, "share-fetched");
         let topic_id = known_topic(session, "share-fetched", 1);
         let (one, two) = (

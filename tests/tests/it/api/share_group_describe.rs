@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: groups with members, without, and of another kind.
+//! ShareGroupDescribe for share groups, unknown groups and groups of another type.
 
 use super::consumer_group_heartbeat::known_topic;
 use super::share_group_heartbeat::join;

@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat: what is refused, and members that share partitions.
+//! ShareGroupHeartbeat: validation errors, and members that share partitions.
 
 use super::consumer_group_heartbeat::known_topic;
 use crate::against::{Session, wire};
@@ -6,7 +6,7 @@ use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{StrBytes, Uuid};
 use tests::coordinator::eventually;
 
-/// Joins a group, and waits until the member has partitions. Gives its epoch.
+/// Joins a group, waits for an assignment and returns the member epoch.
 pub(super) fn join(session: &mut Session, group: &str, member: &str, topic: &str) -> i32 {
     session.wait_for_coordinator(group);
     let mut request = Request {

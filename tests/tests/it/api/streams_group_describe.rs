@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe: groups with their topology and tasks, and what is none.
+//! StreamsGroupDescribe: the topology and tasks of streams groups, and errors for other groups.
 
 use protocol_codec::messages::streams_group_describe::Request;
 
@@ -25,7 +25,7 @@ fn groups_with_their_topology_and_those_that_are_none() {
             Request { group_ids, include_authorized_operations: true, ..Request::default() };
         let mut response = session.client.call(1, &request);
         for group in &mut response.groups {
-            // How often it has risen is each broker's own.
+            // The number of epoch bumps differs between the brokers.
             (group.group_epoch, group.assignment_epoch) = (0, 0);
             group.members.iter_mut().for_each(|member| member.member_epoch = 0);
             for part in

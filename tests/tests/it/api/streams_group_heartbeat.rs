@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: what is refused, and a topology on its way to its first tasks (KIP-1071).
+//! StreamsGroupHeartbeat (KIP-1071): validation errors, internal topics and task assignment.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{
@@ -17,7 +17,7 @@ fn topic(name: &str, partitions: i32) -> TopicInfo {
     TopicInfo { name: name.into(), partitions, ..TopicInfo::default() }
 }
 
-/// Reads `source`, writes it by key into a topic of its own, and counts what comes from there.
+/// Returns a topology that repartitions `source` by key and counts the records.
 fn counting(source: &str) -> Topology {
     let repartitioned = format!("{source}-repartition");
     let first = Subtopology {
@@ -51,7 +51,7 @@ pub(super) fn joining(group: &str, member: &str, source: &str) -> Request {
     }
 }
 
-/// Joins, and goes on until the member has tasks.
+/// Joins and sends heartbeats until the member has tasks.
 pub(super) fn work(client: &mut Client, joining: &Request) -> Response {
     let mut request = joining.clone();
     let working = eventually(|| {
@@ -103,7 +103,7 @@ fn what_no_streams_group_takes() {
     });
 }
 
-/// The internal topics have as many partitions as what they are written from, and each a task.
+/// Internal topics get the partition count of their source, and each partition gets a task.
 #[test]
 fn a_topology_gets_its_topics_and_its_tasks() {
     wire(|session| {
@@ -123,7 +123,7 @@ fn a_topology_gets_its_topics_and_its_tasks() {
             of(-1),
         ] {
             let mut answer = session.client.call(1, &request);
-            // Epochs and intervals are each broker's own.
+            // Epochs and intervals differ between the brokers.
             let message = answer.error_message.take();
             let digits = |text: &StrBytes| text.replace(|c: char| c.is_ascii_digit(), "#");
             session.note("refused", &(answer.error_code, message.as_ref().map(digits)));

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader's assignments reach their members.
+//! SyncGroup: distributing the leader's assignments.
 
 use super::join_group::{join, request as join_request};
 use crate::against::{Session, wire};
@@ -37,7 +37,7 @@ pub(super) fn request(group: &str, joined: &join_group::Response) -> Request {
     }
 }
 
-/// A classic group of one consumer, which assigns partition 0 of the topic to itself, with this user data.
+/// Creates a classic group whose only consumer assigns itself partition 0 of `topic`, with `user_data`.
 pub(super) fn consume_alone(
     client: &mut Client,
     group: &str,
@@ -83,7 +83,7 @@ fn every_version_and_what_is_stale() {
     });
 }
 
-/// Two members: the follower's sync waits for the leader's.
+/// The follower's SyncGroup waits for the leader's.
 #[test]
 fn followers_get_what_the_leader_assigned() {
     wire(|session| {

@@ -1,5 +1,4 @@
-//! TxnOffsetCommit: who may commit in which state of the group, and what becomes of a group and its
-//! offsets while a transaction on them is open.
+//! TxnOffsetCommit: member validation in each group state, and groups and offsets during an open transaction.
 
 use super::consumer_group_heartbeat::{known_topic, settle};
 use super::join_group::{join, request as join_request};
@@ -15,12 +14,12 @@ use tests::coordinator::{eventually, settled};
 use tests::member::Member;
 use tests::transactions::Producer;
 
-/// The newest version in which a commit does not add the group to the transaction by itself.
+/// The last version in which a commit does not implicitly add the group to the transaction.
 const VERSION: i16 = 4;
 
 const NEWEST: i16 = 6;
 
-/// First version that names topics by their id.
+/// The first version that identifies topics by ID.
 const VERSION_TOPIC_IDS: i16 = 6;
 
 #[test]
@@ -44,7 +43,7 @@ fn an_empty_group_id_is_rejected() {
     });
 }
 
-/// In its transaction a member may commit while the group rebalances (KIP-447).
+/// A transactional commit is allowed while the group rebalances (KIP-447).
 #[test]
 fn who_may_commit_in_each_state_of_the_group() {
     wire(|session| {
@@ -87,8 +86,7 @@ fn who_may_commit_in_each_state_of_the_group() {
     });
 }
 
-/// Who has been led on since he was asked commits with the epoch that he had then: that counts for what has been his own
-/// since (KIP-1251).
+/// A commit with an older member epoch is valid for partitions that the member has owned since that epoch (KIP-1251).
 #[test]
 fn who_may_commit_by_a_member_epoch() {
     wire(|session| {
@@ -145,7 +143,7 @@ fn who_may_commit_by_a_member_epoch() {
     });
 }
 
-/// A group for each state, with a member that is or was in it.
+/// Creates one group in each state, and returns each with a current or former member.
 fn groups_in_all_states(
     session: &mut Session,
     topic: &str,
@@ -175,7 +173,7 @@ fn groups_in_all_states(
     let mut other = session.connect();
     other.send(3, &join_request(&name("preparing"), "", &["range"]));
     await_rebalance(session, &name("preparing"), &preparing);
-    // Who waits for the others is not told before the scenario is over.
+    // Keep the connection with the pending JoinGroup open for the rest of the scenario.
     std::mem::forget(other);
     let empty = join_one(session, "empty");
     sync(session, "empty", &empty);
@@ -211,8 +209,8 @@ fn await_rebalance(session: &mut Session, group: &str, member: &join_group::Resp
     assert!(rebalances.is_some(), "{group} does not rebalance");
 }
 
-/// A group that has nothing but the offsets of an open transaction is there, and what is deleted
-/// meanwhile does not come back by its end.
+/// A group exists even if it has only pending transactional offsets. Ending the transaction does not restore a group or
+/// an offset that was deleted meanwhile.
 #[test]
 fn groups_and_their_offsets_while_a_transaction_is_open() {
     wire(|session| {
@@ -264,7 +262,7 @@ fn delete_offset(group: &str, topic: &str) -> offset_delete::Request {
     offset_delete::Request { group_id: group.into(), topics: vec![topic] }
 }
 
-/// Notes what everybody sees of the group.
+/// Records the group's description, offsets and listing.
 fn look(session: &mut Session, group: &str, topic: &str) {
     let described = describe_groups::Request { groups: vec![group.into()], ..Default::default() };
     let _ = session.ask(5, &described);
@@ -285,7 +283,7 @@ fn fetch(group: &str, topic: Option<&str>, require_stable: bool) -> offset_fetch
     offset_fetch::Request { group_id: group.into(), topics, require_stable, ..Default::default() }
 }
 
-/// Kafka answers EndTxn before the groups know of it.
+/// Kafka responds to EndTxn before the group coordinator has seen the marker.
 fn until_stable(session: &mut Session, group: &str, topic: &str) {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     let settled = eventually(|| {

@@ -1,4 +1,4 @@
-//! UnregisterBroker: a broker that nobody knows cannot be forgotten.
+//! UnregisterBroker for unknown broker IDs.
 
 use crate::against::wire;
 use protocol_codec::messages::unregister_broker::Request;

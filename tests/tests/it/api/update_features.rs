@@ -1,4 +1,4 @@
-//! UpdateFeatures: all levels or none, in each version's words.
+//! UpdateFeatures: updates are atomic, and each version reports errors in its own format.
 
 use crate::against::wire;
 use protocol_codec::messages::update_features::{FeatureUpdateKey, Request};
@@ -34,7 +34,7 @@ fn levels_that_are_refused_or_held_already() {
     ];
     wire(|session| {
         for feature_updates in asked.clone() {
-            // The oldest version has no types.
+            // Version 0 has no upgrade types.
             let has_types = feature_updates.iter().any(|update| update.upgrade_type != UPGRADE);
             for version in i16::from(has_types)..=2 {
                 let feature_updates = feature_updates.clone();

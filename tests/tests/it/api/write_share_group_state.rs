@@ -1,4 +1,4 @@
-//! WriteShareGroupState for a partition that is not there; `initialize_share_group_state.rs` has one that is.
+//! WriteShareGroupState for an unknown partition. `initialize_share_group_state.rs` covers existing ones.
 
 use crate::against::wire;
 use protocol_codec::Uuid;

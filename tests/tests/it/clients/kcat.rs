@@ -1,4 +1,4 @@
-//! kcat: librdkafka from the shell.
+//! kcat, the librdkafka command-line client, against Barnabas and Kafka.
 
 use crate::against::both;
 use tests::tool::kcat;
@@ -8,12 +8,12 @@ fn metadata_names_the_broker_and_the_topic() {
     both(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-metadata", "one\n");
         let said = kcat(bootstrap, "-L -t kcat-metadata", "").replace(bootstrap, "BOOTSTRAP");
-        // The first line says which connection was quicker.
+        // The first line names the connection that responded first, which varies.
         said.lines().skip(1).collect::<Vec<_>>().join("\n")
     });
 }
 
-/// Debian's kcat is built without zstd; the console tools test that one.
+/// Debian's kcat is built without zstd, so the console tool tests cover that codec.
 #[test]
 fn produce_and_consume_compressed() {
     both(|bootstrap| {

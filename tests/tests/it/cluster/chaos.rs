@@ -1,7 +1,7 @@
 //! Injects random, overlapping faults into three real nodes, and checks every response that the clients received.
 //!
-//! Each round injects faults into one, two or three nodes, heals them in random order, and waits until the cluster
-//! is whole. A round stays within the README's guarantee: at most one machine loses power or its disk. The test also
+//! Each round injects faults into one, two or three nodes, heals them in random order, and waits until the cluster is
+//! healthy. A round stays within the README's guarantee: at most one machine loses power or its disk. The test also
 //! prints how long clients with default timeouts stalled in each round.
 //!
 //! `BARNABAS_SEED` repeats the faults of another run, and `BARNABAS_LONG` extends the run to 15 minutes.
@@ -38,7 +38,7 @@ const DISK_MEBIBYTES: u64 = 4096;
 /// The longest pause between two steps of a round. Without a majority there is no event to wait for.
 const PAUSE_MAX_MS: u64 = 1_500;
 
-/// The brokers detect silence sooner than by default, so that more faults fit into a run.
+/// Shorter failure detection timeouts, so that more faults fit into a run.
 const QUICK: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),

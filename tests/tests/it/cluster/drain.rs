@@ -23,7 +23,7 @@ fn wait_for_replicas(cluster: &Cluster, expected: &[i32]) {
     });
 }
 
-/// Returns a broker that is no controller, in the same rack as node `neighbour`.
+/// Returns a broker-only node in the same rack as node `neighbor`.
 fn broker_beside(cluster: &Cluster, id: i32, neighbour: i32) -> Node {
     let controllers = NODES.map(|id| cluster.controller_of(id)).join(",");
     Node::new()

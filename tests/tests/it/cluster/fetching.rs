@@ -1,4 +1,4 @@
-//! Who reads from whom: consumers from the replica that is near them.
+//! Consumers fetch from the replica in their own rack (KIP-392).
 
 use std::process::Command;
 
@@ -10,13 +10,13 @@ use tests::topics::create_topic;
 
 const TOPIC: &str = "near";
 
-/// The last version that names topics.
+/// The last version that identifies topics by name.
 const VERSION: i16 = 12;
 
-/// Longer than the test waits for anything.
+/// Longer than any timeout in the test.
 const MAX_WAIT_MS: i32 = 60_000;
 
-/// A fetch of the topic's only partition, if an offset is given.
+/// Builds a Fetch request. It includes the topic's only partition if `offset` is set.
 fn fetch(
     rack_id: &str,
     (session_id, session_epoch): (i32, i32),
@@ -65,12 +65,12 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
     };
     assert_eq!(told(&rack(leader), (0, -1), Some(0)).1, -1);
     assert_eq!(told("elsewhere", (0, -1), Some(0)).1, -1);
-    // A session goes on after it was told, and is told again.
+    // A fetch session stays valid after a redirect and receives the redirect again.
     let (session, preferred) = told(&rack(near), (0, 0), Some(0));
     assert_eq!(preferred, near);
     assert_eq!(told(&rack(near), (session, 1), None).1, near);
 
-    // Who has read everything there waits there for more.
+    // A consumer at the end of the follower's log waits there for new records.
     let mut at_follower = Client::connect(&cluster.bootstrap_of(near));
     at_follower.send(VERSION, &fetch(&rack(near), (0, -1), Some(1)));
     produce("two\n");

@@ -1,4 +1,4 @@
-//! One node has no room left: the others take over what it led, and it comes back by itself.
+//! One node's disk fills up: other nodes take over its partitions, and it recovers by itself.
 
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
@@ -33,7 +33,7 @@ fn writes_go_on_beside_a_full_disk() {
     cluster.stop_together(&NODES);
 }
 
-/// Whether node 2 knows of no partition that node 1 leads.
+/// Returns whether, according to node 2, node 1 leads no partition of the topic.
 fn others_lead(cluster: &Cluster) -> bool {
     let topics = cluster.metadata(2, Some(TOPIC)).map(|said| said.topics).unwrap_or_default();
     let leaders: Vec<i32> =

@@ -1,4 +1,4 @@
-//! A consumer group outlives its coordinator.
+//! A consumer group survives the failure of its coordinator.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ use tests::topics::create_topic;
 const TOPIC: &str = "shared";
 const GROUP: &str = "outliving";
 
-/// Counts the assignments that a member was given.
+/// Counts the assignments that a member has received.
 struct Assignments(Arc<AtomicUsize>);
 
 impl ClientContext for Assignments {}
@@ -49,7 +49,7 @@ impl Member {
         Self { consumer, assignments }
     }
 
-    /// Lets the client work, and returns how many partitions it has.
+    /// Polls the consumer and returns the number of assigned partitions.
     fn turn(&self) -> usize {
         let _ = self.consumer.poll(Duration::from_millis(20));
         self.consumer.assignment().map_or(0, |assignment| assignment.count())
@@ -82,7 +82,7 @@ fn so_do_members_whose_partitions_the_broker_assigns() {
     outlive_the_coordinator(("group.protocol", "consumer"));
 }
 
-/// With two members that have this setting.
+/// Kills the coordinator of two members that have this client config.
 fn outlive_the_coordinator(setting: (&str, &str)) {
     let mut cluster = Cluster::start(&[
         ("group.consumer.min.heartbeat.interval.ms", "1000"),
@@ -121,7 +121,7 @@ fn outlive_the_coordinator(setting: (&str, &str)) {
     cluster.stop_together(&NODES);
 }
 
-/// While too few replicas are in sync, commits are refused, and only they.
+/// Checks that only commits fail while the offsets topic is below its minimum ISR.
 fn lack_replicas_for_a_while(cluster: &Cluster, members: &[Member; 2]) {
     let coordinator = cluster.coordinator(GROUP, -1);
     let mut client = Client::connect(&cluster.bootstrap_of(coordinator));
@@ -159,7 +159,7 @@ fn set_min_insync_replicas(client: &mut Client, value: &str) {
     assert_eq!(answer.responses[0].error_code, ErrorCode::None.code(), "{answer:?}");
 }
 
-/// A commit that is refused in any case; returns why.
+/// Sends a commit without a member ID, which always fails, and returns the error code.
 fn commit_as_stranger(client: &mut Client) -> i16 {
     let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
     let topic = offset_commit::OffsetCommitRequestTopic {

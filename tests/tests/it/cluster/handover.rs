@@ -1,4 +1,4 @@
-//! Who still produces to a node that stops is told by it where to go on (KIP-951).
+//! During controlled shutdown, Produce errors name the new leader (KIP-951).
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
@@ -10,10 +10,10 @@ use tests::topics::create_topic;
 
 const TOPIC: &str = "handed-over";
 
-/// The last version that names topics.
+/// The last version that identifies topics by name.
 const VERSION: i16 = 12;
 
-/// A busy machine may keep the producer from sending anything in the milliseconds that count.
+/// On a busy machine the producer can miss the few milliseconds in which leadership moves.
 const ATTEMPTS_MAX: usize = 10;
 
 fn one_record() -> produce::Request {
@@ -28,8 +28,8 @@ fn one_record() -> produce::Request {
     produce::Request { acks: 1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() }
 }
 
-/// The first refusal that a producer gets from the leader, which is told to stop meanwhile. `None`: the
-/// connection ended first, because nothing of the producer was on its way when leadership moved.
+/// Stops the leader while producing to it, and returns the first error response. Returns `None` if the connection
+/// closed first, because no request was in flight when leadership moved.
 fn refusal_of(cluster: &mut Cluster, stopped: i32) -> Option<produce::Response> {
     let mut client = Client::connect(&cluster.bootstrap_of(stopped));
     std::thread::scope(|scope| {

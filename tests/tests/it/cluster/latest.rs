@@ -1,4 +1,4 @@
-//! What ListOffsets says of the end of a log while its leaders die: the truth, or to ask again.
+//! During leader failover, ListOffsets returns either a correct end offset or an error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -19,7 +19,7 @@ const TOPIC: &str = "latest";
 
 const VERSION: i16 = 5;
 
-/// Notes up to where records are acknowledged.
+/// Tracks the end offset of the acknowledged records.
 #[derive(Clone, Default)]
 struct Acknowledged(Arc<AtomicI64>);
 
@@ -35,7 +35,7 @@ impl ProducerContext for Acknowledged {
     }
 }
 
-/// Restoring state from a topic is right only if its end is (Streams): an end that is too low is no end.
+/// Kafka Streams restores state up to the end offset, so an offset that is too low would lose state.
 #[test]
 fn the_end_of_a_log_is_told_truly_while_its_leaders_die() {
     let mut cluster = Cluster::start(&[]);
@@ -53,7 +53,7 @@ fn the_end_of_a_log_is_told_truly_while_its_leaders_die() {
         cluster.kill(leader);
         wait_until("end offsets and new records from the new leader", || {
             let ends = cluster.running().map(|id| ends(&cluster.bootstrap_of(id), &acknowledged));
-            // Each is asked.
+            // Collect first, so that every broker is queried.
             let told: Vec<bool> = ends.collect();
             (told.contains(&true) && acknowledged.0.load(Ordering::SeqCst) > written).then_some(())
         });
@@ -68,7 +68,7 @@ fn the_end_of_a_log_is_told_truly_while_its_leaders_die() {
     cluster.stop_together(&NODES);
 }
 
-/// One record of a transaction that is never decided, at offset 0.
+/// Writes one record at offset 0 in a transaction that stays open.
 fn begin_transaction(bootstrap: &str) -> BaseProducer {
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -84,7 +84,7 @@ fn begin_transaction(bootstrap: &str) -> BaseProducer {
     producer
 }
 
-/// Writes one record after the other.
+/// Produces records one at a time until `stop` is set.
 fn write(
     bootstrap: &str,
     acknowledged: Acknowledged,
@@ -105,7 +105,7 @@ fn write(
     })
 }
 
-/// Whether a broker tells both ends; they have to be right.
+/// Checks the end offsets for both isolation levels, and returns whether the broker reported both.
 fn ends(bootstrap: &str, acknowledged: &Acknowledged) -> bool {
     let known = acknowledged.0.load(Ordering::SeqCst);
     let uncommitted = end(bootstrap, 0);

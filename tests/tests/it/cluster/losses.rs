@@ -1,4 +1,4 @@
-//! One particular node is lost under an idempotent producer with acks=all, which must go on.
+//! An idempotent producer with `acks=all` keeps writing while specific nodes fail.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use tests::topics::{create_topic, create_topic_on};
 const TOPIC: &str = "losses";
 const PARTITIONS: i32 = 3;
 
-/// Enough that a producer has found its new leaders, whatever it had buffered.
+/// Enough records to exceed the producer's buffer, so that it must have found the new leaders.
 const MORE: usize = 3_000;
 
-/// A cluster with a topic, and a producer that has begun.
+/// Starts a cluster with a topic and a running producer.
 fn under_load() -> (Cluster, Numbered) {
     let cluster = Cluster::start(&[]);
     let mut client = Client::connect(&cluster.bootstrap_of(1));
@@ -24,7 +24,7 @@ fn under_load() -> (Cluster, Numbered) {
     (cluster, load)
 }
 
-/// Everything that was acknowledged is there, and the cluster ends well.
+/// Verifies all acknowledged records and shuts the cluster down cleanly.
 fn check(mut cluster: Cluster, mut load: Numbered) {
     load.produce_until_acked(MORE);
     load.finish();
@@ -33,7 +33,7 @@ fn check(mut cluster: Cluster, mut load: Numbered) {
     cluster.stop_together(&NODES);
 }
 
-/// Who makes a topic through one node can use it through the others at once.
+/// A topic that was created through one node is immediately usable through the others.
 #[test]
 fn a_topic_serves_through_all_nodes() {
     let mut cluster = Cluster::start(&[]);
@@ -69,15 +69,14 @@ fn the_active_controller_is_killed() {
     cluster.kill(controller);
     load.produce_until_acked(MORE);
     let _ = cluster.active_controller(controller);
-    // The survivors decide on their own.
+    // The remaining nodes can still change the metadata.
     let survivor = cluster.running().next().expect("two survive");
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(survivor)), "after", 3, &[]);
     cluster.start_all();
     check(cluster, load);
 }
 
-/// A replica that was eligible lacks what is acknowledged from then on: it may not lead, though it is the first
-/// to be back.
+/// An eligible leader replica misses later acknowledged records, so it must not lead even if it returns first.
 #[test]
 fn fewer_in_sync_replicas_are_asked_for_while_one_is_away() {
     let mut cluster = Cluster::start(&[]);
@@ -98,7 +97,7 @@ fn fewer_in_sync_replicas_are_asked_for_while_one_is_away() {
     cluster.stop_together(&NODES);
 }
 
-/// A node that holds its connections and answers nothing, as one does whose disk or machine hangs.
+/// The node keeps its connections open but does not respond, as with a hung disk or machine.
 #[test]
 fn a_leader_freezes_for_five_seconds() {
     let (mut cluster, mut load) = under_load();
@@ -110,10 +109,9 @@ fn a_leader_freezes_for_five_seconds() {
     check(cluster, load);
 }
 
-/// Steered by nothing but the command that is made for it.
+/// A rolling restart guided only by `cluster status --can-stop`.
 ///
-/// What only the leader has when it is told to stop, others get before one of them takes over: not even
-/// `acks=1` loses anything.
+/// The followers catch up before leadership moves, so not even `acks=1` records are lost.
 #[test]
 fn nodes_restart_one_after_the_other() {
     let (mut cluster, mut load) = under_load();
@@ -134,7 +132,7 @@ fn nodes_restart_one_after_the_other() {
     check(cluster, load);
 }
 
-/// Everybody dies at once, then everybody goes and comes in order.
+/// All nodes are killed at once and restarted, then shut down cleanly and restarted.
 #[test]
 fn all_nodes_end_and_return() {
     let (mut cluster, mut load) = under_load();

@@ -1,4 +1,4 @@
-//! A replica is moved to other brokers while its own one is down: nothing of it stays.
+//! A broker deletes a replica that was reassigned while the broker was down.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::alter_partition_reassignments::{
@@ -18,7 +18,7 @@ fn a_broker_that_returns_lets_go_of_what_others_have() {
     let mut cluster = Cluster::start(&[]);
     let mut client = Client::connect(&cluster.bootstrap_of(1));
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
-    // A log without records needs no folder.
+    // An empty log has no directory, so write a record.
     let _ = kcat(&cluster.bootstrap(), &format!("-P -t {TOPIC} -X acks=all"), "letter\n");
     cluster.wait_until_whole();
     cluster.kill(3);
@@ -35,7 +35,7 @@ fn a_broker_that_returns_lets_go_of_what_others_have() {
     wait_until("node 3 deletes the log", || (!cluster.has_log(3, TOPIC, 0)).then_some(()));
     assert!(cluster.has_log(1, TOPIC, 0) && cluster.has_log(2, TOPIC, 0));
 
-    // A client that has not heard of the move is to look for the leader, not to take the topic for gone.
+    // A client with stale metadata must be sent to the leader and must not conclude that the topic was deleted.
     let asked = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let ask = |partition_index| {
         let partitions = vec![ListOffsetsPartition { partition_index, ..asked.clone() }];

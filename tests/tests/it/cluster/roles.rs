@@ -1,4 +1,4 @@
-//! Nodes that are only controller or only broker (`process.roles`).
+//! Controller-only and broker-only nodes (`process.roles`).
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const PARTITIONS: i32 = 3;
 /// No session expires during a test.
 const LONG_SESSION_MS: &str = "600000";
 
-/// Controllers and brokers, each a process of its own.
+/// Controllers and brokers in separate processes.
 struct Apart {
     /// `controller.quorum.voters`
     voters: String,
@@ -31,7 +31,7 @@ struct Apart {
 }
 
 impl Apart {
-    /// Controllers have the ids from 1 on, brokers those from 11 on.
+    /// Starts the nodes. Controller IDs start at 1 and broker IDs at 11.
     fn start(controllers: usize, brokers: usize) -> Self {
         Self::with_session(controllers, brokers, LONG_SESSION_MS)
     }
@@ -108,7 +108,7 @@ fn a_broker_that_waits_for_its_id_lets_nobody_hang(apart: &Apart) {
     twin.kill();
 }
 
-/// Nothing changes in the cluster meanwhile, and clients do not notice.
+/// The metadata cannot change meanwhile, but clients are unaffected.
 #[test]
 fn brokers_serve_while_all_controllers_are_gone() {
     let mut apart = Apart::with_session(3, 2, "6000");
@@ -152,7 +152,7 @@ fn brokers_serve_while_all_controllers_are_gone() {
     });
     let (_node, killed) = apart.brokers.pop().expect("two brokers");
     killed.kill();
-    // The other one leads everything now.
+    // The remaining broker now leads all partitions.
     load.produce_until_acked(1000);
     load.finish();
     load.check(&bootstrap);
@@ -186,7 +186,7 @@ fn read_and_commit(consumer: &BaseConsumer) {
     assert!(committed.elements().iter().any(|one| matches!(one.offset(), Offset::Offset(_))));
 }
 
-/// Who follows the metadata without a vote, as the first broker says it.
+/// Returns the IDs of the quorum's observers, as reported by the first broker.
 fn observers(bootstrap: &str) -> Option<Vec<i32>> {
     let partitions = vec![describe_quorum::RequestPartitionData { partition_index: 0 }];
     let topic_name = "__cluster_metadata".into();
@@ -197,8 +197,7 @@ fn observers(bootstrap: &str) -> Option<Vec<i32>> {
     Some(observers.iter().map(|observer| observer.replica_id).collect())
 }
 
-/// As Kafka's instructions have it, each for the same cluster. None of them takes itself for the whole of
-/// it.
+/// Each node is formatted with the same cluster ID, as Kafka's instructions describe. None may bootstrap alone.
 #[test]
 fn nodes_that_were_formatted_one_by_one_form_one_cluster() {
     let ports = [free_port(), free_port()];
@@ -222,7 +221,7 @@ fn nodes_that_were_formatted_one_by_one_form_one_cluster() {
         let said = ask(&bootstrap, 12, &metadata::Request::default())?;
         (said.brokers.len() == 2).then_some(())
     });
-    // Alone the last one to stop has nobody to hand over to.
+    // Kill the nodes, because the last one could not complete a controlled shutdown.
     nodes.into_iter().for_each(|(_, _, running)| running.kill());
 }
 

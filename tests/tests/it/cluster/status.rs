@@ -1,5 +1,4 @@
-//! `barnabas cluster status` and the page: what they say of a cluster that has lost a node. That a rolling restart
-//! needs nothing else is in `losses.rs`.
+//! `barnabas cluster status` and the web console after a node failure. `failover.rs` covers rolling restarts.
 
 use std::process::Command;
 
@@ -42,7 +41,7 @@ fn a_missing_node_is_seen_and_keeps_the_others_from_being_stopped() {
 
     let refused = cluster.status("--can-stop 2").failed();
     assert!(refused.contains("letters-0 (in sync: ") && refused.contains("majority"), "{refused}");
-    // Whoever has died can be started again, and so be stopped.
+    // A node that is already down is always safe to stop.
     let _ = cluster.status("--can-stop 3").ok();
     let said = cluster.status("-o json").ok();
     for part in [

@@ -1,4 +1,4 @@
-//! Who does not belong to a cluster is kept out, both sides say why, and the cluster goes on.
+//! Nodes and clients that do not belong to the cluster are rejected. Both sides log why, and the cluster keeps working.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,8 +12,7 @@ use tests::numbers::Numbers;
 use tests::ports::free_port;
 use tests::process::PATIENCE;
 
-/// A node with its own disk and addresses that takes the place of one of the cluster in its own list,
-/// as who copies a configuration writes it.
+/// Returns a node with its own disk and addresses that reuses a member's node ID, as with a copied config.
 fn pretender(cluster: &Cluster, id: i32) -> Node {
     let own = format!("127.0.0.1:{}", free_port());
     let meets = |other| if other == id { own.clone() } else { cluster.controller_of(other).into() };
@@ -42,7 +41,7 @@ fn a_second_node_of_the_same_id(cluster: &Cluster) {
     twin.kill();
 }
 
-/// It was started alone once, and now has the others in its list.
+/// The node first bootstraps its own cluster and is then configured to join this one.
 fn a_node_of_another_cluster(cluster: &mut Cluster) {
     let other = Node::new().with("node.id", "3");
     other.start().stop();
@@ -54,7 +53,7 @@ fn a_node_of_another_cluster(cluster: &mut Cluster) {
     stranger.kill();
 }
 
-/// On every listener of every node, in the form of a frame and in none.
+/// Sends random bytes to every listener, with a valid and with an invalid frame length.
 fn noise(cluster: &Cluster) {
     let mut numbers = Numbers::new(13);
     for id in NODES {
@@ -65,14 +64,14 @@ fn noise(cluster: &Cluster) {
                 let mut stream = TcpStream::connect(&address).expect("the node listens");
                 stream.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
                 stream.write_all(&bytes).expect("the node reads");
-                // A reset says the same as an end.
+                // A reset counts as a closed connection.
                 assert_eq!(stream.read(&mut [0]).unwrap_or(0), 0, "{address} responded to garbage");
             }
         }
     }
 }
 
-/// What a follower has decides what is committed. Whoever only says that he is one decides nothing.
+/// Follower fetches advance the high watermark, so a client must not be able to pose as a follower.
 fn a_client_that_calls_itself_a_broker(cluster: &Cluster) {
     let leader = cluster.leader("before", 0, -1);
     let partition = FetchPartition { partition_max_bytes: 1, ..FetchPartition::default() };

@@ -1,4 +1,4 @@
-//! Kafka's own tools on three nodes, as people look after a cluster with them.
+//! Operating a three-node cluster with Kafka's own tools.
 
 use std::process::Command;
 
@@ -14,20 +14,20 @@ use tests::tool::{Answer, command, output_of, run, run_with_input};
 
 const TOPIC: &str = "looked-after";
 
-/// A cluster, and a place for the files that the tools read.
+/// A cluster and a directory for the tools' input files.
 struct Operator {
     cluster: Cluster,
     files: TempDir,
 }
 
 impl Operator {
-    /// What a tool prints that must end well. Node 1 is asked: it is never lost here.
+    /// Runs a tool against node 1, which these tests never stop, asserts success and returns the output.
     fn run(&self, tool: &str, arguments: &str) -> String {
         let bootstrap = self.cluster.bootstrap_of(1);
         run(tool, &format!("--bootstrap-server {bootstrap} {arguments}")).ok()
     }
 
-    /// How many partitions `kafka-topics` shows with one of its filters.
+    /// Counts the partitions that `kafka-topics` lists with `filter`.
     fn count(&self, filter: &str) -> usize {
         let said = self.run("kafka-topics", &format!("--describe --topic {TOPIC} {filter}"));
         said.matches("Partition: ").count()
@@ -39,14 +39,14 @@ impl Operator {
         output_of(&mut command, "")
     }
 
-    /// What `barnabas cluster` prints.
+    /// Runs `barnabas cluster`, asserts success and returns the output.
     fn barnabas(&self, words: &str) -> String {
         let Answer { stdout, stderr, success } = self.ask_barnabas(&format!("cluster {words}"));
         assert!(success, "{words}: {stdout}{stderr}");
         stdout + &stderr
     }
 
-    /// How many limits there are on replication: of the topic, and of all brokers.
+    /// Counts the replication throttle configs on the topic and on all brokers.
     fn limits(&self) -> (usize, usize) {
         let count = |of: &str| {
             let said = self.ask_barnabas(&format!("config get {of}")).ok();
@@ -56,14 +56,14 @@ impl Operator {
         (count(&format!("--topic {TOPIC}")), of_brokers.iter().sum())
     }
 
-    /// Each node hears of them in its own time.
+    /// Waits for these counts, because each node applies config changes asynchronously.
     fn wait_for_limits(&self, limits: (usize, usize)) {
         wait_until(&format!("{limits:?} throttle configs"), || {
             (self.limits() == limits).then_some(())
         });
     }
 
-    /// The replicas of the topic's partitions.
+    /// Returns the replicas of each partition.
     fn replicas(&self) -> Vec<Vec<i32>> {
         let said = self.cluster.metadata(1, Some(TOPIC)).expect("a Metadata response");
         let mut partitions = said.topics[0].partitions.clone();
@@ -71,14 +71,14 @@ impl Operator {
         partitions.into_iter().map(|one| one.replica_nodes).collect()
     }
 
-    /// `kafka-reassign-partitions` with a file.
+    /// Runs `kafka-reassign-partitions` with `json` in a file.
     fn reassign(&self, step: &str, json: &str) -> String {
         let file = self.files.path().join("file.json");
         std::fs::write(&file, json).expect("the temporary directory is writable");
         self.run("kafka-reassign-partitions", &format!("{step} {}", file.display()))
     }
 
-    /// Asks for replicas where the tool would not: it knows only brokers that run.
+    /// Reassigns partition 0 through the API, because the tool rejects offline brokers as targets.
     fn move_first_partition(&self, replicas: &[i32]) {
         let partition =
             ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
@@ -134,7 +134,7 @@ fn the_replicas_are_compared(operator: &Operator) {
     let dirs = operator.run("kafka-log-dirs", &format!("--describe --topic-list {TOPIC}"));
     assert_eq!(dirs.matches(r#""offsetLag":0,"isFuture":false"#).count(), 9, "{dirs}");
 
-    // It goes on until it is stopped, and counts as lag what a replica does not show.
+    // The tool runs until it is stopped, and counts missing records as lag.
     let mut tool = command("kafka-replica-verification");
     let bootstrap = operator.cluster.bootstrap();
     tool.args(["--broker-list", &bootstrap, "--topics-include", TOPIC, "--time", "-2"]);
@@ -144,7 +144,7 @@ fn the_replicas_are_compared(operator: &Operator) {
     let _ = tool.terminate();
 }
 
-/// Moved, moved back while one of the targets is dead, and changed one's mind about.
+/// Completes one reassignment, then starts one to an offline broker and cancels it.
 fn partitions_move(operator: &mut Operator) {
     let topics = format!(r#"{{"version":1,"topics":[{{"topic":"{TOPIC}"}}]}}"#);
     let proposed =
@@ -176,12 +176,12 @@ fn partitions_move(operator: &mut Operator) {
     assert!(said.contains("replicas: 1,3,2. adding: 3. removing: 2."), "{said}");
     let said = operator.barnabas("reassign --cancel --dry-run");
     assert!(said.contains("1,3       3       2\n"), "{said}");
-    // Nobody waits for ever for who may not come back.
+    // `--wait` times out if a target broker is offline.
     let said = operator.ask_barnabas("cluster reassign --wait --timeout 3000").failed();
     assert!(said.contains("broker 3 is offline"), "{said}");
     let said = operator.ask_barnabas("cluster drain 2 --yes").failed();
     assert!(said.contains("broker 3 is also offline"), "{said}");
-    // It would set the throttles of the dead one, and wait for it.
+    // Without `--preserve-throttles`, the tool would wait for the offline broker to remove its throttles.
     let said = operator.reassign(&format!("--cancel --preserve-throttles {file}"), &wanted);
     assert!(said.contains("Successfully cancelled partition reassignment"), "{said}");
     let said = operator.run("kafka-reassign-partitions", "--list");
@@ -220,7 +220,7 @@ fn the_same_without_java(operator: &Operator) {
     operator.wait_for_limits((0, 0));
     let said = operator.barnabas(&format!("reassign {TOPIC} --brokers all --yes --throttle 50M"));
     assert!(said.contains("--throttle none"), "{said}");
-    // What it has to copy concerns all brokers.
+    // This reassignment involves all brokers.
     operator.wait_for_limits((2, 6));
     let _ = operator.barnabas(&format!("reassign {TOPIC} --wait --throttle none"));
     operator.wait_for_limits((0, 0));

@@ -1,4 +1,4 @@
-//! Controllers get and lose their votes by Kafka's own tool; what is left of a quorum goes on by ours.
+//! Adding and removing voters with Kafka's tool, and recovering a lost quorum with `barnabas storage only-voter`.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ use tests::tool::{output_of, run};
 
 use super::{create_topic, others, wait_for_topic};
 
-/// The node ids of the voters and of those who only follow, as a node describes them.
+/// Returns the IDs of the voters and of the observers, as reported by node `through`.
 fn members(cluster: &Cluster, through: i32) -> Option<(Vec<i32>, Vec<i32>)> {
     let said = cluster.quorum(through)?;
     let voters = said.current_voters.iter().map(|voter| voter.replica_id).collect();
@@ -39,7 +39,7 @@ fn remove(cluster: &Cluster, id: i32) -> String {
     run("kafka-metadata-quorum", &arguments).ok()
 }
 
-/// The listener of the controllers is for operators and other nodes, as in Kafka.
+/// As in Kafka, the controller listener serves only operators and other nodes.
 fn serves_no_clients(controller: &str) {
     let mut operator = Client::connect(controller);
     let said = operator.call(2, &api_versions::Request::default());
@@ -91,14 +91,14 @@ fn controllers_come_and_go_by_kafkas_tool() {
         "the node must be a voter when the tool returns"
     );
 
-    // It leads, and hands over first.
+    // The removed node is the leader, so it transfers leadership first.
     let removed = cluster.active_controller(-1);
     let _ = remove(&cluster, removed);
     let left: Vec<i32> = [1, 2, 3, 4].into_iter().filter(|id| *id != removed).collect();
     wait_for_members(&cluster, others(removed)[0], &left, &[removed]);
     create_topic(&cluster, removed, "through-the-removed");
 
-    // It still stands in every list; nevertheless it stays out.
+    // It stays an observer although every node's config still lists it.
     cluster.stop(removed);
     cluster.launch(removed);
     let sentence = "This node was removed from the voters of the metadata quorum";
@@ -127,6 +127,6 @@ fn one_of_three_goes_on_when_the_others_are_gone_for_good() {
     cluster.start_all();
     NODES.into_iter().for_each(|id| wait_for_topic(&cluster, id, "survives"));
     wait_for_members(&cluster, 1, &[1, 2, 3], &[]);
-    // Whoever led a partition before: the replica that is left does now, and fills the others.
+    // The surviving replica now leads every partition, and the others replicate from it.
     cluster.wait_until_whole();
 }

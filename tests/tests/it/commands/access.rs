@@ -9,7 +9,7 @@ use tests::tool::output_of;
 use super::{ask, ask_until, note};
 use crate::against::both_by_acls;
 
-/// Who else is there does not matter.
+/// Keeps only the lines that contain `name` and normalizes their whitespace.
 fn lines_of(text: &str, name: &str) -> String {
     text.lines().filter(|line| line.contains(name)).fold(String::new(), |all, line| {
         all + &Vec::from_iter(line.split_whitespace()).join(" ") + "\n"
@@ -39,7 +39,7 @@ fn who_may_do_what_is_said_shown_and_taken_back() {
         ] {
             note(&mut said, bootstrap, words);
         }
-        // Kafka's broker hears of a removal after who asked for it.
+        // Kafka's broker applies a removal only after it has responded.
         let until_gone = |words: &str, text: &str| {
             wait_until(&format!("no {text} in the output of {words}"), || {
                 (!ask(bootstrap, words).ok().to_lowercase().contains(text)).then_some(())

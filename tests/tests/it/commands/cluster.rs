@@ -1,4 +1,4 @@
-//! `barnabas txn`, and what of `barnabas cluster` one broker can show; three are in `cluster/tools.rs`.
+//! `barnabas txn`, and `barnabas cluster` on a single broker. `cluster/tools.rs` covers three brokers.
 
 use tests::client::Client;
 use tests::transactions::Producer;
@@ -11,7 +11,7 @@ fn an_open_transaction_is_found_and_ended() {
     both(|bootstrap| {
         let _ = ask(bootstrap, "topic create commands-paid -p 2 -r 1").ok();
         let client = &mut Client::connect(bootstrap);
-        // The first one may have the number of the partition.
+        // Skip producer ID 0, which could not be masked because it equals the partition number.
         let _ = Producer::begin(client, "commands-first");
         let mut producer = Producer::begin(client, "commands-payer");
         assert_eq!(producer.add_partition(client, 3, "commands-paid"), 0);
@@ -19,7 +19,7 @@ fn an_open_transaction_is_found_and_ended() {
         assert_eq!(producer.append(client, 9, "commands-paid", &[record]), 0);
         let mut said = String::new();
         let open = ask_until(bootstrap, "txn open commands-paid", "commands-payer");
-        // Kafka's have come further, which makes wider columns too.
+        // Kafka's producer IDs are larger, which also changes the column widths.
         let id = producer.id.to_string();
         let words = open.split_whitespace().map(|word| if word == id { "ID" } else { word });
         said += &words.collect::<Vec<_>>().join(" ");

@@ -40,7 +40,7 @@ fn configs_are_set_shown_and_compared() {
     });
 }
 
-/// Without the variables of this test, which a node would read too.
+/// Runs `barnabas` without a cluster and with an empty environment, which it would otherwise read configs from.
 fn alone(words: &[&str]) -> Answer {
     output_of(Command::new(barnabas_binary()).args(words).env_clear(), "")
 }

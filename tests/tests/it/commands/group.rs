@@ -21,7 +21,7 @@ fn a_group_is_moved_while_nobody_is_in_it() {
             "group describe commands-g",
             "group lag commands-g",
             "group seek commands-g --to start",
-            // It need not be there.
+            // The group does not have to exist.
             "group seek commands-g --to start --topic commands-read --dry-run",
             "group seek commands-g --to start --topic commands-read --yes",
             "group seek commands-g --to 3 --topic commands-read:0 --yes",

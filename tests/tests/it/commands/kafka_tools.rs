@@ -1,5 +1,4 @@
-//! Kafka's tools and this binary under their names: the same answers to what stands in compose files, health checks and
-//! scripts.
+//! The built-in `kafka-*.sh` tools must match Kafka's own for the calls in Compose files, health checks and scripts.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,9 +10,10 @@ use tests::tool::{Answer, output_of, run_each};
 
 use crate::against::assert_same;
 
-/// Calls, in this order on a new node, with `@B` for its address and `@F` for its file. Input stands behind `<<<`.
-/// Before some stands how far their answers are the same: `~` except for the order of lines, which Kafka's tools leave
-/// open; `?` in their exit codes, since they tell versions or ids.
+/// The calls, run in order on a new node. `@B` is its address, `@F` is its config file, and stdin follows `<<<`.
+///
+/// The prefix `~` ignores the order of lines, which Kafka's tools leave unspecified. The prefix `?` compares only the
+/// exit status, because the output contains versions or IDs.
 const CALLS: &[&str] = &[
     "~ kafka-topics @B --list",
     "? kafka-broker-api-versions @B",
@@ -101,10 +101,10 @@ const CALLS: &[&str] = &[
 /// Warnings that Kafka's console tools write between records.
 const DEPRECATED: &str = "--property is deprecated";
 
-/// Who reads without a group is in one all the same, with Kafka's tool.
+/// Kafka's console consumer generates a group with this prefix if none is given.
 const UNNAMED_GROUP: &str = "console-consumer-";
 
-/// The file of a node that has never run.
+/// Writes the config file of an unformatted node.
 fn storage_file(node: &Node) -> PathBuf {
     let file = node.scratch().join("storage.properties");
     let text = format!(
@@ -116,7 +116,7 @@ fn storage_file(node: &Node) -> PathBuf {
     file
 }
 
-/// The calls as they go to a node.
+/// Expands the placeholders in [`CALLS`] for `node`.
 fn calls(node: &Node) -> Vec<Vec<String>> {
     let (bootstrap, file) = (node.bootstrap(), storage_file(node));
     let read = |call: &&str| {
@@ -129,7 +129,7 @@ fn calls(node: &Node) -> Vec<Vec<String>> {
     CALLS.iter().map(read).collect()
 }
 
-/// What is to be the same on both nodes.
+/// Builds the normalized transcript that must be equal for both nodes.
 fn transcript(node: &Node, answers: &[Answer]) -> String {
     assert_eq!(answers.len(), CALLS.len(), "{answers:?}");
     let mut text = String::new();
@@ -151,7 +151,7 @@ fn transcript(node: &Node, answers: &[Answer]) -> String {
     text
 }
 
-/// A line without what is random.
+/// Removes random IDs from a line.
 fn without_ids(line: &str) -> String {
     let is_random = |word: &&str| {
         let word = word.trim_start();
@@ -160,7 +160,7 @@ fn without_ids(line: &str) -> String {
     line.split_inclusive(['\t', ',']).filter(|word| !is_random(word)).collect()
 }
 
-/// As `kafka-topics.sh` and the others are called: by their names, which are links.
+/// Runs a tool through a symlink with its usual name, such as `kafka-topics.sh`.
 fn call(links: &Path, words: &[String]) -> Answer {
     let (input, words) = words.split_last().unwrap();
     let link = links.join(format!("{}.sh", words[0]));

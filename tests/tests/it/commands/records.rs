@@ -1,4 +1,4 @@
-//! `barnabas produce` and `barnabas consume`, of Barnabas and of Apache Kafka.
+//! `barnabas produce` and `barnabas consume` against Barnabas and Apache Kafka.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -17,16 +17,16 @@ fn run(bootstrap: &str, words: &[&str], input: &str) -> Answer {
     output_of(Command::new(barnabas_binary()).args(words).args(["-b", bootstrap]), input)
 }
 
-/// Records with all that records can have; of each line every field comes back as it was.
+/// Records that cover null, empty and binary fields. Every field must survive a round trip.
 const LETTERS: &str = r#"{"timestamp":1000,"key":"K","value":"to Klamm","headers":[{"key":"h","value":null},{"key":"h","value":""}]}
 {"timestamp":2000,"key":"K","value":null}
 {"timestamp":3000,"key":{"base64":"/wA="},"value":"","headers":[{"key":"","value":{"base64":"gA=="}}]}
 {"timestamp":4000,"key":"","value":"two\nlines, ü and \u0000"}
 "#;
 
-/// What a newcomer and a script do, all of it on one partition so that the order is known.
+/// Runs typical commands on a single partition, so that the order is deterministic, and returns the transcript.
 fn letters(bootstrap: &str) -> String {
-    // A topic is made for a record, and not for a mistake.
+    // Invalid input must not auto-create the topic.
     let mistaken = run(bootstrap, &["produce", "letters", "-K", ":"], "no key\n").failed();
     assert!(mistaken.contains("missing key separator :"), "{mistaken}");
     assert!(run(bootstrap, &["consume", "letters"], "").failed().contains("there is no topic"));
@@ -49,7 +49,7 @@ fn letters(bootstrap: &str) -> String {
             run(bootstrap, &[&["consume", "letters"], words].concat(), "");
         transcript += &format!("$ {}\n{stdout}{stderr}{success}\n", words.join(" "));
     }
-    // What was read is written again, to the byte.
+    // The JSON output can be produced again byte for byte.
     let read = run(bootstrap, &["consume", "letters", "-o", "json"], "").ok();
     let _ = run(bootstrap, &["produce", "copies", "--from-json", "--same-partitions"], &read).ok();
     let copies = run(bootstrap, &["consume", "copies", "-o", "json"], "").ok();
@@ -94,7 +94,6 @@ false
     });
 }
 
-/// The exit code says whether it was done.
 #[test]
 fn what_was_not_written_is_no_success() {
     let node = Node::new().with("auto.create.topics.enable", "false");
@@ -111,7 +110,7 @@ fn what_was_not_written_is_no_success() {
     assert!(gone.contains("no broker is reachable"), "{gone}");
 }
 
-/// Nobody says that a record was not taken, but that the connection has ended.
+/// With `acks=0`, a closed connection is the only sign of a rejected record.
 #[test]
 fn who_waits_for_nobody_hears_at_least_of_a_lost_connection() {
     both(|bootstrap| {
@@ -127,7 +126,7 @@ fn who_waits_for_nobody_hears_at_least_of_a_lost_connection() {
     });
 }
 
-/// `consume | head` ends both, also when nothing more comes that could not be written.
+/// `consume | head` exits even if no further record arrives to hit the closed pipe.
 #[test]
 fn a_closed_pipe_ends_it_well() {
     let node = Node::new();
@@ -142,7 +141,7 @@ fn a_closed_pipe_ends_it_well() {
     drop(lines);
     assert!(child.wait().unwrap().success());
 
-    // A line leaves when it is there, not when the input ends.
+    // Each line is sent immediately, not at the end of the input.
     let mut command = Command::new(barnabas_binary());
     command.args(["produce", "t", "-b", &bootstrap]).stdin(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -154,7 +153,7 @@ fn a_closed_pipe_ends_it_well() {
     broker.stop();
 }
 
-/// A restart may take longer than any answer is waited for.
+/// A restart may take longer than the request timeout.
 #[test]
 fn who_follows_a_topic_outlasts_its_broker() {
     let node = Node::new();
@@ -175,7 +174,7 @@ fn who_follows_a_topic_outlasts_its_broker() {
     broker.stop();
 }
 
-/// A group goes on where it was; one who only looks at a topic needs no right to any group.
+/// With `--group`, the consumer resumes from the committed offsets. Without it, no group is used.
 #[test]
 fn groups_are_for_those_who_ask_for_one() {
     both(|bootstrap| {
@@ -189,7 +188,7 @@ fn groups_are_for_those_who_ask_for_one() {
     });
 }
 
-/// Kafka's own client.properties, and a user who may read one topic and nothing else.
+/// Uses Kafka's `client.properties` format and a user with read access to only one topic.
 #[test]
 fn the_right_to_read_a_topic_is_enough() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
@@ -205,7 +204,7 @@ fn the_right_to_read_a_topic_is_enough() {
     let bootstrap_words = format!("--bootstrap-server {bootstrap} --command-config");
     let _ = tool::run("kafka-acls", &format!("{bootstrap_words} {} {words}", admin.display())).ok();
     assert_eq!(as_user("alice", &["consume", "letters"], "").ok(), "one\n");
-    // The same file with an address is a profile, and needs a name only.
+    // With `bootstrap.servers` added, the same file works as a named profile.
     let home = tempfile::tempdir().unwrap();
     let profile = home.path().join("barnabas/profiles/castle.properties");
     fs::create_dir_all(profile.parent().unwrap()).unwrap();
@@ -221,7 +220,7 @@ fn the_right_to_read_a_topic_is_enough() {
     broker.stop();
 }
 
-/// A registry with three schemas that can be read, of which one is that of a topic.
+/// Starts a fake schema registry with three valid schemas, one of which belongs to the subject `typed-value`.
 pub(crate) fn registry() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -270,7 +269,7 @@ fn values_with_a_schema_are_read_and_written() {
     assert_eq!(stdout, "42;{\"id\":1234567890123456789};\0\0\0\0\t?;plain;");
     assert!(success && stderr.contains("schema 9: the registry gives no descriptors"), "{stderr}");
 
-    // What was shown by its schema is written by it again, to the byte.
+    // Decoded values are encoded again to the same bytes.
     let shown = run(&bootstrap, &["consume", "t", "-o", "json", "--registry", &registry], "").ok();
     assert!(shown.contains(r#""value":42,"headers":[],"key_schema":null,"value_schema":7}"#));
     let copy = ["produce", "copies", "--from-json"];
@@ -279,7 +278,7 @@ fn values_with_a_schema_are_read_and_written() {
     let bytes = |topic| run(&bootstrap, &["consume", topic, "-o", "json"], "").ok();
     assert_eq!(bytes("copies").replace("\"copies\"", "\"t\""), bytes("t"));
 
-    // What people type is written by the schema of the topic, if it has one.
+    // Plain JSON input is encoded with the topic's latest schema, if it has one.
     let typed = ["produce", "typed", "-K", ":", "--registry", &registry];
     assert_eq!(run(&bootstrap, &typed, "k:{\"to\":\"K.\"}\n").ok(), "");
     let wrong = run(&bootstrap, &typed, "k:{\"from\":\"K.\"}\n").failed();

@@ -1,4 +1,4 @@
-//! What belongs to no one command: measuring, completions, manual pages.
+//! `barnabas bench`, shell completions and manual pages.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use tests::tool::output_of;
 use super::ask;
 use crate::against::both;
 
-/// Figures of a run, of which only how much it was is the same anywhere.
+/// Runs a benchmark and returns its results. Only the counts are deterministic.
 fn measured(bootstrap: &str, words: &str) -> Value {
     let said = ask(bootstrap, &format!("bench {words} -o json")).ok();
     let figures: Value = serde_json::from_str(&said).unwrap();

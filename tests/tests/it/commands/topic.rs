@@ -16,7 +16,7 @@ fn topics_come_change_and_go() {
             "topic create commands-c --set retention.mss=1",
             "topic create commands-c --dry-run -p 3 -r 1",
             "topic describe commands-a commands-c",
-            // All or nothing.
+            // One invalid change must prevent the others.
             "topic alter commands-a -p 1 --set cleanup.policy=compact",
             "topic alter commands-a",
             "topic describe commands-a",
@@ -52,7 +52,7 @@ fn records_are_found_by_time_and_trimmed() {
             "topic trim commands-trim --before -1",
             "topic trim commands-trim --before -1 --dry-run",
             "topic trim commands-trim --before 1 --partition 7 --yes",
-            // One digit too many must not cost everything.
+            // A mistyped offset beyond the end must not delete all records.
             "topic trim commands-trim --before 30 --partition 0 --yes",
             "topic trim commands-trim --before 2999-01-01 --yes",
             "topic trim commands-trim --before 3 --partition 0 --yes",

@@ -1,4 +1,4 @@
-//! `barnabas consume --group`: each record is for one of those who share the work, and none for nobody.
+//! `barnabas consume --group`: each record is delivered to exactly one member, and none is skipped.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
@@ -20,7 +20,7 @@ fn write(bootstrap: &str, words: &str, lines: &[String]) {
     let _ = output_of(&mut command, &(lines.join("\n") + "\n")).ok();
 }
 
-/// Joins a group, and writes to a pipe that nobody reads yet.
+/// Starts a group member whose stdout is a pipe that is not read yet.
 fn join(bootstrap: &str, words: &str) -> Child {
     let mut command = Command::new(barnabas_binary());
     command.arg("consume").args(words.split(' ')).args(["-b", bootstrap]);
@@ -45,7 +45,7 @@ fn each_record_is_for_somebody_and_for_him_alone() {
     let broker = node.start();
     let bootstrap = broker.bootstrap();
     let _ = ask(&bootstrap, "topic create work -p 2").ok();
-    // Far more than a pipe takes.
+    // Far more than the capacity of a pipe.
     let work: Vec<String> = (0..600).map(|number| format!("{number:0>1000}")).collect();
     write(&bootstrap, "work -p 0", &work[..300]);
     write(&bootstrap, "work -p 1", &work[300..]);
@@ -56,7 +56,7 @@ fn each_record_is_for_somebody_and_for_him_alone() {
     broker.stop();
 }
 
-/// Nobody waits for a worker who is busy with what he has, and nobody does it a second time.
+/// A blocked worker does not hold up the others, and its records are not delivered twice.
 fn share(bootstrap: &str, work: &[String]) {
     let mut busy = join(bootstrap, "work -g shared -f");
     let _ = ask_until(bootstrap, "group describe shared", "work:0");
@@ -75,7 +75,7 @@ fn share(bootstrap: &str, work: &[String]) {
     assert_eq!(done, work);
 }
 
-/// Who is told to end does so while nobody reads, and leaves what was not taken to the next one.
+/// An interrupted worker exits even if its pipe is full, and leaves unread records to the next worker.
 fn end_unread(bootstrap: &str, work: &[String]) {
     let mut stuck = join(bootstrap, "work -g stuck -f");
     let _ = ask_until(bootstrap, "group describe stuck", "work:0");
@@ -89,7 +89,7 @@ fn end_unread(bootstrap: &str, work: &[String]) {
     assert_eq!(ask(bootstrap, "consume work -g stuck").ok().lines().count(), work.len());
 }
 
-/// `head -1` takes all there is, and looks at one line.
+/// Like `head -1`, the reader drains the pipe but uses only one line, so no offset may be committed.
 fn leave_a_pipe(bootstrap: &str) {
     write(bootstrap, "letters", &["one".into(), "two".into()]);
     let mut child = join(bootstrap, "letters -g some");
@@ -100,7 +100,7 @@ fn leave_a_pipe(bootstrap: &str) {
     assert_eq!(ask(bootstrap, "consume letters -g some").ok(), "one\ntwo\n");
 }
 
-/// What comes between two who read what is new is for the second one.
+/// With `--from end`, a record that arrives between two runs is delivered to the second run.
 fn begin_at_the_end(bootstrap: &str) {
     let mut child = join(bootstrap, "letters -g new --from end");
     let _ = ask_until(bootstrap, "group lag new -o json", "\"lag\": 0");

@@ -1,4 +1,4 @@
-//! Compaction as clients see it: a broker cleans while real clients produce and consume.
+//! Compaction in a running broker, while real clients produce and consume.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,11 +16,11 @@ use tests::tool::{Answer, kcat, run};
 use tests::topics::create_topic;
 
 const TOPIC: &str = "kept";
-/// Every round of records is so much younger than the one before that it begins a new segment.
+/// The timestamps of consecutive rounds differ by more than this, so each round rolls a new segment.
 const SEGMENT_MS: i64 = 60_000;
 const STEP_MS: i64 = 2 * SEGMENT_MS;
 
-/// Cleaned as soon as there is a segment to clean.
+/// Configs that make every inactive segment eligible for cleaning.
 const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("min.cleanable.dirty.ratio", "0"),
@@ -28,7 +28,7 @@ const COMPACTED: [(&str, &str); 4] = [
     ("delete.retention.ms", "1"),
 ];
 
-/// A node whose cleaners look for work all the time.
+/// Returns a node with a short cleaner backoff.
 fn node() -> Node {
     Node::new().with("log.cleaner.backoff.ms", "50")
 }
@@ -36,7 +36,7 @@ fn node() -> Node {
 /// Partition, key and value of a record.
 type Record = (i32, String, Option<String>);
 
-/// Produces rounds of records, and remembers what must stay.
+/// Produces rounds of records and tracks the latest value of each key.
 struct Rounds {
     producer: BaseProducer,
     partitions: i32,
@@ -54,7 +54,7 @@ impl Rounds {
         Self { producer, partitions, time_ms, newest: BTreeMap::new() }
     }
 
-    /// One record for each of these keys in each partition.
+    /// Produces one record per key to each partition.
     fn produce(&mut self, keys: impl Iterator<Item = String> + Clone, value: Option<&str>) {
         self.time_ms += STEP_MS;
         for partition in 0..self.partitions {
@@ -73,7 +73,7 @@ impl Rounds {
         self.producer.flush(PATIENCE).expect("everything is acknowledged");
     }
 
-    /// Everything before it may be cleaned: it lies in a segment of its own.
+    /// Rolls a new segment with one record, which makes all earlier records cleanable.
     fn end(&mut self, name: &str) {
         self.produce([name.to_owned()].into_iter(), Some("end"));
     }
@@ -87,7 +87,7 @@ fn keys(numbers: std::ops::Range<u32>) -> impl Iterator<Item = String> + Clone {
     numbers.map(|number| format!("key {number:03}"))
 }
 
-/// What a stock consumer finds from the beginning on, by partition and key.
+/// Consumes the whole topic with kcat and sorts the records by partition and key.
 fn consumed(bootstrap: &str) -> Vec<Record> {
     let said = kcat(bootstrap, &format!("-C -t {TOPIC} -e -o beginning -f %p|%k|%S|%s\\n"), "");
     let mut records: Vec<Record> = said
@@ -100,7 +100,7 @@ fn consumed(bootstrap: &str) -> Vec<Record> {
             (partition.parse().expect("a partition"), key.to_owned(), value)
         })
         .collect();
-    // Stable: records of one key stay in the order in which they were consumed.
+    // The sort is stable, so records with the same key stay in offset order.
     records.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
     records
 }
@@ -121,7 +121,7 @@ fn assert_newest(bootstrap: &str, rounds: &Rounds) {
     assert_eq!(found.collect::<BTreeMap<_, _>>(), rounds.newest);
 }
 
-/// Threads of the broker that clean.
+/// Counts the broker's cleaner threads.
 fn cleaner_threads(broker: &mut Barnabas) -> usize {
     let tasks = fs::read_dir(format!("/proc/{}/task", broker.process().pid()))
         .expect("the broker is running");
@@ -130,7 +130,7 @@ fn cleaner_threads(broker: &mut Barnabas) -> usize {
     names.filter(|name| name.as_deref().is_ok_and(|name| name.trim() == "kafka-log-clean")).count()
 }
 
-/// Has Kafka's tool set a config of all brokers.
+/// Sets a cluster-wide broker config with `kafka-configs`.
 fn alter(bootstrap: &str, setting: &str) -> Answer {
     let arguments = "--alter --entity-type brokers --entity-default --add-config";
     run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments} {setting}"))
@@ -154,7 +154,7 @@ fn a_consumer_finds_the_newest_of_each_key_and_no_tombstone_for_ever() {
     wait_until_consumed(&bootstrap, &rounds.newest());
     assert_eq!(cleaner_threads(&mut broker), 2);
 
-    // The next cleaning finds that the time of the tombstones has passed.
+    // The next cleaning removes the expired tombstones.
     rounds.end("second");
     let (alive, dead): (Vec<_>, Vec<_>) =
         rounds.newest().into_iter().partition(|(_, _, value)| value.is_some());
@@ -168,7 +168,7 @@ fn a_consumer_finds_the_newest_of_each_key_and_no_tombstone_for_ever() {
 
 #[test]
 fn nothing_is_lost_when_the_broker_is_killed_while_it_cleans() {
-    // The cleaning of about 300 KB, read twice, takes some seconds.
+    // At this rate, reading about 300 KB twice takes several seconds.
     let node = node().with("log.cleaner.io.max.bytes.per.second", "150000");
     let broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -193,7 +193,7 @@ fn nothing_is_lost_when_the_broker_is_killed_while_it_cleans() {
     broker.stop();
 }
 
-/// Of the internal topic, as the checkpoint says.
+/// Returns a partition's first dirty offset from the cleaner checkpoint file.
 fn cleaned_up_to(node: &Node, partition: &str) -> Option<i64> {
     let text = fs::read_to_string(node.data().join("cleaner-offset-checkpoint")).ok()?;
     text.lines().find_map(|line| line.strip_prefix(partition)?.trim().parse().ok())
@@ -220,7 +220,7 @@ fn committed_offsets_outlive_the_compaction_of_their_topic() {
         position.add_partition_offset(TOPIC, 0, offset).expect("a valid offset");
         consumer.commit(&position, CommitMode::Sync).expect("a commit");
     };
-    // Every few of them begin a segment.
+    // A new segment is rolled every few commits.
     let mut commits = 0;
     let cleaned = eventually(|| {
         commits += 1;
@@ -241,7 +241,7 @@ fn committed_offsets_outlive_the_compaction_of_their_topic() {
     broker.stop();
 }
 
-/// What `kafka-consumer-groups` says of the group, one blank between words.
+/// Returns the group's row from `kafka-consumer-groups`, with normalized whitespace.
 fn described(bootstrap: &str) -> String {
     let arguments = format!("--bootstrap-server {bootstrap} --describe --group committing");
     let said = run("kafka-consumer-groups", &arguments).ok();
@@ -254,7 +254,7 @@ fn settings_of_the_cleaners_act_while_the_broker_runs() {
     let node = node().with("log.cleaner.io.max.bytes.per.second", "1");
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
-    // A thread gives itself its name.
+    // A thread sets its name only after it has started.
     eventually(|| (cleaner_threads(&mut broker) == 1).then_some(())).expect("one thread");
     let mut rounds = Rounds::new(&bootstrap, 1);
     for round in 0..3 {
@@ -263,7 +263,7 @@ fn settings_of_the_cleaners_act_while_the_broker_runs() {
     rounds.end("end");
     set(&bootstrap, "log.cleaner.threads=2");
     eventually(|| (cleaner_threads(&mut broker) == 2).then_some(())).expect("another thread");
-    // At a byte a second it takes an hour.
+    // At one byte per second, the cleaning would take an hour.
     assert_eq!(consumed(&bootstrap).len(), 61, "the limit holds");
 
     set(&bootstrap, "log.cleaner.io.max.bytes.per.second=1000000000");
@@ -284,7 +284,7 @@ fn nothing_is_compacted_where_the_cleaner_is_off() {
     broker.stop();
 }
 
-/// How full the buffer was in each cleaning so far, in percent, as the broker has said.
+/// Returns the buffer utilization that the broker has logged for each cleaning.
 fn buffer_utilizations(broker: &mut Barnabas) -> Vec<String> {
     let said = broker.process().output();
     let cleanings = said.lines().filter(|line| line.contains("Log cleaner cleaned log kept-0"));
@@ -309,10 +309,10 @@ fn the_cleaners_use_the_buffer_size_that_was_set_last() {
         assert!(cleaned.is_some(), "{wanted} {times} times in {found:?}");
         found
     };
-    // Of the 5,592,405 keys that 128 MiB hold.
+    // The default of 128 MiB holds 5,592,405 keys.
     let before = clean("0.1%", 1);
     assert!(!before.contains(&"8.0%".to_owned()));
-    // Room for 50,000.
+    // This size holds 50,000 keys.
     set(&bootstrap, &format!("{SIZE}=1200000"));
     clean("8.0%", 1);
 
@@ -320,7 +320,7 @@ fn the_cleaners_use_the_buffer_size_that_was_set_last() {
     assert!(said.contains("must be at least 1MB per cleaner thread"), "{said}");
     clean("8.0%", 2);
 
-    // The buffer is full at half of the keys, and the rest comes in another round.
+    // The buffer fills after half of the keys, so a second round is needed.
     set(&bootstrap, "log.cleaner.io.buffer.load.factor=0.04");
     clean("4.0%", 2);
     broker.stop();

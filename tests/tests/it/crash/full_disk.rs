@@ -1,5 +1,5 @@
-//! A disk that fills up under load: appends are refused, reads go on, and when space is back so are
-//! the appends, without a restart. Deleting topics and shortening their retention bring it back.
+//! A disk fills up under load. Appends are rejected while reads continue, and appends resume without a restart once
+//! space is free. Deleting topics or lowering retention frees space.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -36,7 +36,7 @@ fn a_full_disk_passes_without_a_restart() {
     fill(&ballast);
     load.produce_until(|_| broker.process().output().contains("is out of space"));
     load.check(&node.bootstrap());
-    // The controller keeps a reserve: what it still takes it keeps, what it refuses is not there.
+    // The controller has reserved space. A topic must exist later exactly if its creation succeeded.
     let created = creation(&node.bootstrap(), "while-full");
 
     fs::remove_file(&ballast).expect("the ballast file exists");
@@ -54,12 +54,12 @@ fn a_full_disk_passes_without_a_restart() {
     broker.stop();
 }
 
-/// The error code of the answer.
+/// Creates a topic and returns the error code.
 fn creation(bootstrap: &str, name: &str) -> i16 {
     try_create_topic(&mut Client::connect(bootstrap), name, 1, &[]).error_code
 }
 
-/// Takes all the room there is.
+/// Writes to `path` until the disk is full.
 fn fill(path: &Path) {
     let mut file = File::create(path).expect("a new file");
     for size in [1 << 20, 4096, 1] {
@@ -77,8 +77,8 @@ const FORTY_MEGABYTES: Load = Load {
     requests: 80,
 };
 
-/// The disk gets no room from outside: all that helps comes over the wire. The ballast also takes the
-/// twentieth that ext4 keeps for root; that comes back first.
+/// Space is freed only through the Kafka API. The ballast also uses the 5 % that ext4 reserves for root, which must be
+/// freed first.
 #[test]
 fn a_full_disk_is_left_by_deleting() {
     let Some(disk) = LoopDisk::new(256) else { return };
@@ -118,7 +118,7 @@ fn a_full_disk_is_left_by_deleting() {
     broker.stop();
 }
 
-/// Appends one record; the error code of the answer.
+/// Appends one record and returns the error code.
 fn append(client: &mut Client, topic: &str) -> i16 {
     let mut batch = BatchBuilder::new();
     batch.append(0, None, Some(&[0; 5000]), &[]).expect("a small batch");
@@ -162,7 +162,7 @@ fn delete(client: &mut Client, topic: &str) {
     assert_eq!(answer.responses[0].error_code, ErrorCode::None.code(), "{answer:?}");
 }
 
-/// Joins a group that nobody has heard of, reads a record, and commits.
+/// Joins a new group, reads a record and commits its offset.
 fn read_in_a_group(bootstrap: &str, topic: &str, group: &str) {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)

@@ -1,21 +1,21 @@
-//! System calls that fail under the real binary: strace answers one of them with an error.
+//! System call failures in the real binary, injected with strace.
 //!
-//! Every call of the storage is failed in turn in memory, below `storage/src`; this shows that the
-//! process as a whole does what the crate promises.
+//! The tests in `storage/src` fail every storage call in turn, in memory. This test shows that the whole process keeps
+//! the same guarantees.
 
 use tests::barnabas::Node;
 use tests::environment::rounds;
 use tests::numbered::Numbered;
 
-/// What fails: the call and its error.
+/// Each system call with the error that it returns.
 const FAULTS: [(&str, &str); 4] =
     [("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"), ("fsync", "EIO")];
-/// The call that fails is one of the first so many of each thread, those of the start included.
+/// The failing call is one of each thread's first `CALLS` calls, including those during startup.
 const CALLS: usize = 60;
-/// Acknowledged records after which a fault that stopped nothing is over.
+/// The number of acknowledged records after which the broker counts as having survived the fault.
 const PASSED: usize = 2_000;
 
-/// Whatever fails: the broker goes on, or ends and says why; nothing acknowledged is lost.
+/// The broker either continues or exits with an explanation, and loses no acknowledged record.
 #[test]
 fn a_failed_call_loses_nothing() {
     let mut ended = 0;

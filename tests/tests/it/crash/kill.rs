@@ -24,7 +24,7 @@ fn acknowledged_records_survive_kill_9_once() {
     broker.stop();
 }
 
-/// A committed offset is there after a kill, and after a controlled stop.
+/// Covers both `kill -9` and a clean shutdown.
 #[test]
 fn committed_offsets_survive() {
     let node = Node::new();

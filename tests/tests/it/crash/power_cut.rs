@@ -1,7 +1,6 @@
-//! A loss of power under load, on a real file system: what was acknowledged is there afterwards.
+//! Power failures under load, with a real kernel, file system, broker and clients. Acknowledged data must survive.
 //!
-//! More hostile orders of what reaches a disk than ext4's are tried in memory, below
-//! `storage/src`; here everything is real: kernel, file system, broker and clients.
+//! The in-memory tests in `storage/src` cover harsher write reorderings than ext4 produces.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -15,11 +14,11 @@ use tests::environment::rounds;
 use tests::numbered::Numbered;
 
 const NONE: i16 = ErrorCode::None.code();
-/// Cuts on one disk; then begins a new one, lest reading everything again takes all the time.
+/// The number of power failures before switching to a new disk, which bounds the time for verification.
 const CUTS_A_DISK: usize = 25;
 const DISK_MEBIBYTES: u64 = 1024;
 
-/// A node on a disk of its own.
+/// A node on its own disk.
 struct Machine {
     node: Node,
     disk: LoopDisk,
@@ -31,7 +30,7 @@ impl Machine {
         Some(Self { node: change(Node::new().on(&disk.path())), disk })
     }
 
-    /// Cuts the power under the broker and starts it again.
+    /// Simulates a power failure and restarts the broker.
     fn cut_power(&self, broker: Barnabas) -> Barnabas {
         self.disk.cut_power();
         broker.kill();
@@ -40,12 +39,12 @@ impl Machine {
     }
 }
 
-/// As evenly spread as the moments of a cut need to be.
+/// Returns a random number below `limit`.
 fn up_to(limit: u64) -> usize {
     usize::try_from(RandomState::new().build_hasher().finish() % limit).expect("a small number")
 }
 
-/// Runs all cuts, on a few disks. `begin` makes what `cut` continues with after each cut.
+/// Calls `round` once per power failure. `init` creates the state that the rounds on one disk share.
 fn cut<L>(
     change: impl Fn(Node) -> Node,
     begin: impl Fn(&Node) -> L,
@@ -64,7 +63,7 @@ fn cut<L>(
     }
 }
 
-/// Segments and checkpoints come often, so that cuts meet rolls and checkpoints too.
+/// Makes segment rolls and checkpoints frequent, so that power failures interrupt them.
 fn busy(node: Node) -> Node {
     node.with("num.partitions", "3")
         .with("log.segment.bytes", "1048576")
@@ -86,7 +85,7 @@ fn acknowledged_records_survive_power_cuts() {
     );
 }
 
-/// Topics that are created and deleted: what the controller has acknowledged.
+/// The topic creations and deletions that the controller has acknowledged.
 #[derive(Default)]
 struct Topics {
     next: u32,
@@ -95,7 +94,7 @@ struct Topics {
 }
 
 impl Topics {
-    /// Creates a topic, or deletes one, and waits for the answer.
+    /// Creates or deletes a topic and waits for the response.
     fn change(&mut self, client: &mut Client) {
         if up_to(3) == 0
             && let Some(name) = self.there.pop_first()
@@ -150,7 +149,7 @@ fn acknowledged_metadata_survives_power_cuts() {
             for _ in 0..=up_to(40) {
                 topics.change(&mut client);
             }
-            // One more is under way when the power goes.
+            // One more request is in flight when the power fails.
             client.send(7, &topics.create());
             let broker = machine.cut_power(broker);
             topics.check(&mut Client::connect(&machine.node.bootstrap()));
@@ -159,7 +158,7 @@ fn acknowledged_metadata_survives_power_cuts() {
     );
 }
 
-/// The cleaner is always at work, so that cuts meet it while it replaces segments.
+/// The cleaner runs constantly, so that power failures interrupt segment replacement.
 #[test]
 fn the_newest_of_each_key_survives_power_cuts() {
     cut(

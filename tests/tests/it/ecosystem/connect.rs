@@ -9,10 +9,10 @@ use tests::tool::kcat;
 use tests::topics::create_topic;
 use tests::transactions::has_transaction;
 
-/// Lines that come at a time.
+/// The number of lines per step.
 const LINES: usize = 100;
 
-/// Waits until so many lines are committed, which must be the first ones, in order.
+/// Waits until `count` lines are committed, and checks that they are complete and in order.
 fn wait_until_copied(bootstrap: &str, count: usize) {
     let copied = wait_until("all lines are copied", || {
         let lines = kcat(bootstrap, "-C -q -e -t copied", "");

@@ -1,9 +1,9 @@
-//! The image and the compose file, built and run by a real engine.
+//! Builds and runs the container image and the Compose file with a real container engine.
 
 use std::process::Command;
 use tests::environment::workspace;
 
-/// What `tests/container/engine` exits with where no engine can run.
+/// The exit code of `tests/container/engine` if no engine is available.
 const NO_ENGINE: i32 = 77;
 
 #[test]

@@ -1,5 +1,5 @@
-//! Flink's sink with exactly-once delivery. It commits transactions of producers that are gone, finds out
-//! by their epochs which ids were used, or asks for open transactions (`tests/java/Numbers.java`).
+//! Flink's exactly-once sink (`tests/java/Numbers.java`). It commits the transactions of dead producers, and finds used
+//! transactional IDs by probing epochs or by listing open transactions.
 
 use tests::barnabas::Node;
 use tests::client::Client;

@@ -1,4 +1,4 @@
-//! Kafka Streams with `exactly_once_v2`: an application with state, whoever dies or sleeps on the way.
+//! A stateful Kafka Streams application with `exactly_once_v2`, under crashes and pauses.
 
 use rustix::process::Signal;
 use tests::barnabas::Node;
@@ -10,7 +10,7 @@ use tests::word_count::{BROKER_ASSIGNS, WordCount};
 
 const KILLS: usize = 5;
 
-/// Stops the application in the middle of a transaction, until the coordinator has aborted that.
+/// Pauses the application inside a transaction until the coordinator has aborted it.
 fn freeze_for_longer_than_a_transaction(
     bootstrap: &str,
     application: &Process,
@@ -22,7 +22,7 @@ fn freeze_for_longer_than_a_transaction(
         wait_until("the transaction ends", || {
             (!has_transaction(bootstrap, "Ongoing")).then_some(())
         });
-        // Not so if the last thing that it did was to commit.
+        // False if the application had just committed.
         let aborted = has_transaction(bootstrap, "CompleteAbort");
         application.signal(Signal::CONT);
         aborted.then_some(())
@@ -71,7 +71,7 @@ fn a_word_count_outlives_each_node_of_a_cluster() {
         cluster.wait_until_serving(id);
         cluster.wait_until_whole();
     }
-    // Another one takes its part, and gives it back.
+    // A second instance takes over some tasks and then returns them.
     let members = |expected: usize| {
         let arguments = format!(
             "--bootstrap-server {} --describe --members --group word-count",

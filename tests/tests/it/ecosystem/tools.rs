@@ -1,4 +1,4 @@
-//! Kafka's command line tools against Barnabas and Kafka: the same commands, the same answers.
+//! Kafka's command-line tools must print the same output against Barnabas and Kafka.
 
 mod configs;
 mod console;

@@ -1,4 +1,4 @@
-//! Configs that a broker takes when it starts.
+//! Static broker configs, which are read at startup.
 
 use super::{TOPIC, batch, fetched_bytes, join, produce, write};
 use bytes::{Bytes, BytesMut};
@@ -13,7 +13,7 @@ use tests::client::Client;
 use tests::coordinator::eventually;
 use tests::topics::create_topic;
 
-/// A batch whose header and checksum are right, and whose records cannot be unpacked.
+/// Builds a batch with a valid header and checksum whose records cannot be decompressed.
 fn garbage() -> Bytes {
     let packed = BatchBuilder::new().compression(Compression::Gzip, None);
     let mut bytes = BytesMut::from(batch(packed, b"value"));
@@ -34,7 +34,7 @@ fn packed_records_are_looked_into_unless_the_header_is_enough() {
     }
 }
 
-/// By default the first one begins after an hour, and only a finer level shows it.
+/// By default the first scrub starts after an hour and is logged only at debug level.
 #[test]
 fn scrubs_begin_and_are_logged_as_configured() {
     let node = Node::new()
@@ -45,7 +45,7 @@ fn scrubs_begin_and_are_logged_as_configured() {
     broker.stop();
 }
 
-/// With the delay that tests usually have, the member would have been answered.
+/// With the usual test delay, the JoinGroup would already have completed.
 #[test]
 fn the_first_member_of_a_group_waits_for_others() {
     let broker = Node::new().with("group.initial.rebalance.delay.ms", "1000000").start();
@@ -86,7 +86,7 @@ fn a_full_cache_of_sessions_gives_none() {
     }
 }
 
-/// By default they are looked for every five minutes.
+/// The default interval is five minutes.
 #[test]
 fn old_segments_are_looked_for_as_often_as_configured() {
     let node = Node::new().with("log.retention.check.interval.ms", "1");
@@ -110,7 +110,7 @@ fn the_metadata_lies_where_it_is_told_to() {
     broker.stop();
 }
 
-/// By default after a megabyte.
+/// The default threshold is one megabyte.
 #[test]
 fn a_snapshot_of_the_metadata_comes_after_so_many_bytes() {
     let node = Node::new().with("metadata.log.max.record.bytes.between.snapshots", "1000");
@@ -128,7 +128,7 @@ fn a_snapshot_of_the_metadata_comes_after_so_many_bytes() {
     broker.stop();
 }
 
-/// With `kafka` no answer waits for the disk, so there is nothing to write to a journal.
+/// With `kafka` durability, no response waits for an fsync, so no journal is written.
 #[test]
 fn answers_wait_for_the_journal_only_where_they_promise_durability() {
     for (promise, is_there) in [("power-loss", true), ("kafka", false)] {

@@ -1,4 +1,4 @@
-//! What one request may cost: little memory, however much it names, and nobody else's time.
+//! One request uses little memory, however many entries it has, and does not delay other clients.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::delete_records::{self, DeleteRecordsPartition, DeleteRecordsTopic};
@@ -16,14 +16,14 @@ use tests::topics::create_topic;
 
 use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
 
-/// How often a request repeats what it names.
+/// The number of duplicate entries in a request.
 const TIMES: usize = 20_000;
 
-/// Answers that a well-behaved client gets at the least while an attack goes on. It would get one or
-/// two if the attack had the only worker to itself.
+/// The minimum number of responses to a well-behaved client during an attack. It would get only one or two if the
+/// attack monopolized the worker thread.
 const ANSWERS_MIN: usize = 20;
 
-/// A node that has 32 MiB for requests and half of it for answers.
+/// Returns a node with 32 MiB for requests and half as much for responses.
 fn small_node() -> Node {
     let node = Node::new().with("socket.request.max.bytes", "16777216");
     node.with("queued.max.request.bytes", "33554432")
@@ -68,7 +68,7 @@ fn what_a_request_repeats_is_answered_once() {
     broker.stop();
 }
 
-/// Every name of a group has its configs, also of one that nobody has heard of.
+/// Every group name has configs, even if the group does not exist.
 #[test]
 fn an_answer_that_grows_too_large_ends_early() {
     let node = small_node();
@@ -91,7 +91,7 @@ fn an_answer_that_grows_too_large_ends_early() {
     broker.stop();
 }
 
-/// A request on the wire.
+/// Encodes a request frame.
 fn encoded<R: Request>(version: i16, request: &R) -> Vec<u8> {
     let buf = bytes::BytesMut::new();
     let encoded = protocol_codec::frame::encode_request(buf, version, 7, Some("it"), request);
@@ -113,8 +113,7 @@ fn produced(topic: &str, partitions: i32, records: &bytes::Bytes) -> Vec<u8> {
     encoded(9, &produce::Request { transactional_id: None, ..request })
 }
 
-/// Sends all requests at once, and counts the answers that another client gets until the last of
-/// them is answered.
+/// Pipelines `requests`, and counts the responses to another client until the last of them completes.
 fn answers_meanwhile(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
     let (is_sent, is_answered) = (AtomicBool::new(false), AtomicBool::new(false));
     let mut attacker = connect(broker);

@@ -155,7 +155,7 @@ fn large_bodies_need_permission_and_take_bounded_memory() {
     console.allow_read("alice");
     assert_eq!(console.announce(RECORDS, &alice, 100_000).0, 403);
 
-    // One user's unfinished upload leaves room for another user.
+    // One user's unfinished upload leaves capacity for another user.
     let (first, _upload) = console.announce(RECORDS, &admin, 32 << 20);
     assert_eq!((first, console.announce(RECORDS, &admin, 32 << 20).0), (100, 429));
     let record = format!(r#"{{"value":"{}"}}"#, "[{,".repeat(200_000));

@@ -1,4 +1,4 @@
-//! What attacks on the memory for requests cost others: nothing that they would notice.
+//! Attacks on the request memory budget have no noticeable effect on other clients.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
@@ -10,21 +10,21 @@ use tests::client::Client;
 
 use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
 
-/// Answers of each kind that a well-behaved client gets while the attack goes on.
+/// The number of responses of each size that a well-behaved client must get during an attack.
 const ANSWERS: usize = 50;
 
-/// What the log says of a frame that ends because others need its memory, and of one whose time is over.
+/// The log messages for a frame that is evicted because others need its memory, and for one that times out.
 const GIVES_WAY: &str = "stalled while other connections wait for memory";
 const OVERDUE: &str = "was not completed in time";
 
-/// A frame of 100 MiB of which only the first bytes come.
+/// Returns the first `len` bytes of a 100 MiB frame.
 fn beginning(len: usize) -> Vec<u8> {
     let mut bytes = (100_u32 << 20).to_be_bytes().to_vec();
     bytes.resize(len, 0);
     bytes
 }
 
-/// Sends the beginning of a frame on each of many connections, which stay open.
+/// Sends `bytes` on each of many connections, which stay open.
 fn begin(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let open = |_| {
         let mut stream = connect(broker);
@@ -34,10 +34,10 @@ fn begin(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> 
     (0..connections).map(open).collect()
 }
 
-/// Small and large requests are answered while the attackers hold what they have got.
+/// Asserts that small and large requests are served during an attack.
 fn serves_meanwhile(broker: &Barnabas, attack: &str) {
     let mut other = connect(broker);
-    // Bytes behind a request's end are ignored.
+    // Bytes after the end of a request are ignored.
     let requests = [frame(18, 0, &[]), frame(18, 0, &vec![0; 1 << 20])];
     for number in 0..ANSWERS {
         for request in &requests {
@@ -67,7 +67,7 @@ fn frames_that_only_begin_do_not_keep_others_out() {
     broker.stop();
 }
 
-/// There is memory for about 200 of them.
+/// The budget fits about 200 of these frames.
 #[test]
 fn frames_that_stand_still_give_way_to_those_that_go_on() {
     let node = Node::new().with("queued.max.request.bytes", "134217728");

@@ -1,4 +1,4 @@
-//! Directories that Kafka's own tool has formatted and nobody has used.
+//! Directories that `kafka-storage format` has prepared and that have never been used.
 
 use std::path::Path;
 
@@ -14,14 +14,14 @@ use super::{contents, import, log_dirs, node_on};
 
 const TWO_DIRS: (&str, &str) = ("log.dirs", "{directory}/data,{directory}/data2");
 
-/// The log names the voters, not the configuration.
+/// The voters come from the metadata log instead of the config.
 const DYNAMIC_QUORUM: [(&str, &str); 3] = [
     TWO_DIRS,
     ("controller.quorum.voters", ""),
     ("controller.quorum.bootstrap.servers", "{quorum}"),
 ];
 
-/// It serves, and nothing that Kafka's tool has written is another.
+/// Asserts that the node serves clients and leaves Kafka's files unchanged. Returns its log output.
 fn serves(kafka: &StoppedKafka, node: &Node) -> String {
     let before = contents(kafka);
     let mut broker = node.start();
@@ -66,7 +66,7 @@ fn a_standalone_one_is_imported() {
     let before = contents(&kafka);
     assert!(import(&first, &["--dry-run"]).ok().contains("0 topics"));
 
-    // Another node's: refused, and still Kafka's.
+    // A different node ID is rejected, and Kafka can still use the directory.
     let other = node_on(&kafka).with("node.id", "2");
     let mut broker = other.launch();
     assert!(!broker.process().wait_for_end().success());
@@ -80,7 +80,7 @@ fn a_standalone_one_is_imported() {
     let _ = serves(&kafka, &node_on(&kafka));
 }
 
-/// Without them nobody could log in who is to make the others.
+/// Without these users, no administrator could authenticate to create others.
 #[test]
 fn three_formatted_nodes_begin_with_the_users_that_the_tool_was_given() {
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";

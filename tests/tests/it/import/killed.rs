@@ -1,7 +1,7 @@
-//! An import that is killed at any of its changes of the disk leaves Kafka what is Kafka's.
+//! An import that is killed at any of its disk writes leaves Kafka's files intact.
 //!
-//! strace kills it where a thread is about to make a call that changes something: no time is waited
-//! for, and what a kill can leave is there before one of these calls.
+//! strace kills the import just before a modifying system call. That reaches every state that a kill can leave behind,
+//! and does not depend on timing.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
@@ -13,12 +13,12 @@ use tests::moving::moving;
 
 use super::{contents, filled, import, same_lines, server_properties};
 
-/// The calls that change files or their names; not every machine has all of them. The one that says
-/// on standard output what was done is the last of an import.
+/// The system calls that modify files or their names. Not every architecture has all of them. An import's last one
+/// writes the summary to stdout.
 const CHANGES: &str = "?mkdir,mkdirat,?rename,?renameat,renameat2,?unlink,unlinkat,?rmdir,\
     write,writev,pwrite64,pwritev,?pwritev2,ftruncate,fallocate";
 
-/// An import below strace, with more words for it.
+/// Runs an import under strace, with extra arguments for strace.
 fn traced(properties: &Path, words: &[&str]) -> ExitStatus {
     let mut strace = Command::new("strace");
     strace.args(["-f", "-e", &format!("trace={CHANGES}")]).args(words).arg(barnabas_binary());
@@ -26,8 +26,8 @@ fn traced(properties: &Path, words: &[&str]) -> ExitStatus {
     strace.output().expect("strace is installed").status
 }
 
-/// Each call by which an import changes something, with the most times that one thread makes it: so
-/// strace counts. Which of sled's threads writes what is not the same each time.
+/// Returns each modifying call of an import with its highest count in any one thread, because strace counts per thread.
+/// The distribution over sled's threads varies between runs.
 fn changes(properties: &Path, trace: &Path) -> BTreeMap<String, usize> {
     let status = traced(properties, &["-o", trace.to_str().expect("a plain name")]);
     assert!(status.success(), "{status}");
@@ -47,8 +47,7 @@ fn changes(properties: &Path, trace: &Path) -> BTreeMap<String, usize> {
     most
 }
 
-/// An import that is killed where a thread is about to make this call for the n-th time. Returns
-/// whether it was.
+/// Runs an import and kills it before a thread's `nth` invocation of `call`. Returns whether it was killed.
 fn is_killed_at(properties: &Path, call: &str, time: usize) -> bool {
     let inject = format!("inject={call}:signal=KILL:when={time}");
     let status = traced(properties, &["-e", &inject]);
@@ -56,7 +55,7 @@ fn is_killed_at(properties: &Path, call: &str, time: usize) -> bool {
     status.signal().is_some()
 }
 
-/// Removes a folder, if it is there.
+/// Removes a folder and returns whether it existed.
 fn remove(folder: &Path) -> bool {
     let is_there = folder.exists();
     if is_there {
@@ -97,7 +96,7 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
     let counted = format!("{kills} kills, {cut_off} and {finished} left, of {changes:?}");
     assert!(kills >= 12 && cut_off >= 8 && finished > 0, "{counted}");
 
-    // The next one removes what is left, and may be killed at that too.
+    // The next import removes the leftovers, and can be killed during that too.
     assert!(killed("fallocate", 1) && unfinished.exists());
     for (call, time) in [("unlinkat", 1), ("unlinkat", 3), ("mkdir", 1), ("fallocate", 1)] {
         assert!(killed(call, time), "{call} {time}");

@@ -1,4 +1,4 @@
-//! What cannot be taken over is named, and nothing is changed.
+//! An import that is not possible explains why and changes nothing.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use tests::moving::moving;
 
 use super::{contents, filled, import, server_properties};
 
-/// Changes a copy, and expects a refusal that holds all these words and changes nothing.
+/// Modifies a copy, and asserts that the import fails with all `expected` texts and changes nothing.
 fn refused(doctor: impl FnOnce(&Path), words: &[&str]) {
     let kafka = filled().kafka.copy();
     let properties = server_properties(kafka.directory());
@@ -104,13 +104,13 @@ fn missing_data_is_named() {
     );
 }
 
-/// Whichever log directory Kafka chose for it.
+/// Returns a partition's folder in whichever log directory Kafka chose.
 fn folder(kafka: &Path, name: &str) -> std::path::PathBuf {
     let places = ["data", "data2"].map(|dir| kafka.join(dir).join(name));
     places.into_iter().find(|path| path.is_dir()).expect("the partition has a folder")
 }
 
-/// All that the metadata itself says against it comes in one answer.
+/// All problems in the metadata are reported together.
 #[test]
 fn what_the_metadata_says_against_it_is_listed() {
     let records = [
@@ -181,7 +181,7 @@ fn an_import_happens_once() {
     refused_as_it_is(&kafka, &properties, &["Barnabas uses this directory already"]);
 }
 
-/// It needs a Kafka to make one.
+/// Starts Kafka again to leave a transaction open.
 #[test]
 fn open_transactions_are_named() {
     let kafka = filled().kafka.copy().start();

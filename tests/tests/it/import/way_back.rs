@@ -1,5 +1,4 @@
-//! The way back: Kafka is started again on what Barnabas served. docs/MOVING-IN.md tells what is
-//! held here.
+//! Rollback: Kafka starts again on data that Barnabas has served. These tests back the claims in `docs/MOVING-IN.md`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -12,8 +11,8 @@ use tests::tool::{kcat, output_of, run, run_with_input};
 use super::{filled, import, log_dirs, node_on, server_properties};
 use crate::files::{cut, last_in_the_journal};
 
-/// A group has committed with a leader epoch that Kafka has not reached: the Java client waits for it.
-/// Offsets that are set by hand have none.
+/// The group has committed with a leader epoch that Kafka has not reached, so the Java client would wait for it.
+/// Resetting the offsets removes the epoch.
 fn go_on_with_older_epochs(kafka: &str, group: &str) {
     let epochs = group.split('/').filter_map(|part| part.parse::<i32>().ok());
     assert!(epochs.max() > Some(2), "Kafka's epoch is 2 after its second startup: {group}");
@@ -28,7 +27,7 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
     let kafka = filled().kafka.copy();
     let _ = import(&server_properties(kafka.directory()), &[]).ok();
     let node = node_on(&kafka);
-    // Each start after a kill raises the leader epochs.
+    // Each startup after a kill increments the leader epochs.
     node.start().kill();
     node.start().kill();
     node.start().kill();
@@ -51,14 +50,14 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
 
     let started = kafka.start();
     let after = moving("tell", &started.bootstrap());
-    // Records and offsets are in the logs, which are the same: they are there.
+    // Records and offsets survive, because both brokers use the same logs.
     assert!(after.contains("written by Barnabas"), "{after}");
     let group = |told: &str| {
         let line = told.lines().find(|line| line.starts_with("group readers"));
         line.map(str::to_owned).expect("the group")
     };
     assert_eq!(group(&after), group(&before));
-    // What the metadata says is as it was when Kafka stopped.
+    // The metadata reverts to its state at Kafka's shutdown.
     for (line, here, there) in [
         ("topic made-here", true, false),
         ("offsets money-2", true, false),
@@ -67,13 +66,13 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
         assert_eq!((before.contains(line), after.contains(line)), (here, there), "{line}: {after}");
     }
     assert!(after.contains("offsets empty.one-0 0 to 0"), "{after}");
-    // It takes records again, in the topics that it knows.
+    // Kafka accepts records again for the topics that it knows.
     let arguments = format!("--bootstrap-server {} --topic plain", started.bootstrap());
     let _ = run_with_input("kafka-console-producer", &arguments, "written by Kafka\n").ok();
     let told = moving("tell", &started.bootstrap());
     assert!(told.contains("written by Kafka") && told.contains("written by Barnabas"), "{told}");
     go_on_with_older_epochs(&started.bootstrap(), &group(&after));
-    // Barnabas does not go on with what it knew before that.
+    // Barnabas refuses to start from its now stale metadata.
     let kafka = started.stop();
     let mut refused = node.launch();
     assert_eq!(refused.process().wait_for_end().code(), Some(1));
@@ -85,18 +84,18 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
     assert!(said.contains("Kafka has run on"), "{said}");
 }
 
-/// Values in partition 0 of the topic `plain` that Barnabas has acknowledged.
+/// Starts Kafka and returns which of the values acknowledged by Barnabas it has in `plain-0`.
 fn durable_values(kafka: StoppedKafka) -> Vec<String> {
     let started = kafka.start();
-    // As each isolation level shows them.
+    // Each value appears once per isolation level.
     let told = moving("tell", &started.bootstrap());
     let values = told.lines().filter_map(|line| line.split_once(" durable "));
     let values: BTreeSet<String> = values.map(|(_, number)| format!("durable {number}")).collect();
     values.into_iter().collect()
 }
 
-/// The files alone are what Kafka goes by. After `kill -9` they hold everything; after a loss of power
-/// the journal may hold the only copy of records, and Barnabas has to start and stop once more.
+/// Kafka reads only the partition files. They are complete after `kill -9`, but after a power failure the journal may
+/// hold the only copy of some records, so Barnabas must start and stop once more.
 #[test]
 fn after_a_loss_of_power_the_journal_has_to_be_written_back_first() {
     let kafka = filled().kafka.copy();

@@ -1,7 +1,7 @@
-//! The same produced batches to Kafka's validation and to ours: thousands of good, changed and broken ones.
+//! Runs thousands of valid, modified and corrupt batches through Kafka's validation and ours.
 //!
-//! What both accept must be written with the same bytes unless we repair it, and what both refuse has the same
-//! code. Where they may differ is listed in [`may_be_stricter`]; Kafka never refuses what we accept.
+//! A batch that both accept must be stored with the same bytes unless Barnabas repairs it. A batch that both reject
+//! must get the same error code. [`may_be_stricter`] lists the exceptions. Kafka never rejects a batch that we accept.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -56,7 +56,7 @@ fn rules_to_try() -> Vec<ProduceRules> {
         ProduceRules { produce_version: 6, ..default() },
         ProduceRules { max_message_bytes: 150, ..default() },
         ProduceRules { max_record_bytes: 80, ..default() },
-        // Each record is smaller, all together are larger.
+        // Each record is below this limit, but their sum exceeds it.
         ProduceRules { max_record_bytes: 200, ..default() },
         ProduceRules { compression: Some((Compression::None, None)), ..default() },
         ProduceRules { compression: Some((Compression::Gzip, None)), ..default() },
@@ -68,7 +68,7 @@ fn rules_to_try() -> Vec<ProduceRules> {
     ]
 }
 
-// Header fields with every value that could matter, under every rule.
+// Covers every relevant header field value under every rule.
 fn header_cases(cases: &mut Vec<Case>) {
     type Change = fn(&mut BatchHeader);
     let changes: [Change; 22] = [
@@ -112,7 +112,7 @@ fn from_bits(header: &BatchHeader, bits: i16) -> protocol_codec::records::Attrib
     protocol_codec::records::Attributes::from_bits(header.attributes.bits() | bits)
 }
 
-/// Records of one byte each with these offset deltas.
+/// Builds a batch of minimal records with these offset deltas.
 fn counting(kind: Compression, deltas: &[i8]) -> Bytes {
     let mut records = Vec::new();
     for delta in deltas {
@@ -129,7 +129,7 @@ fn counting(kind: Compression, deltas: &[i8]) -> Bytes {
     with_checksum(header, &payload)
 }
 
-// Clients that number records in their own way.
+// Covers clients that write nonstandard offset deltas.
 fn offset_cases(cases: &mut Vec<Case>) {
     let deltas: [&[i8]; 9] =
         [&[0, 1, 2], &[0, 0, 0], &[1, 2, 3], &[2, 1, 0], &[1], &[0, 2], &[0, 4], &[-1, 0], &[60]];
@@ -158,7 +158,7 @@ fn trailing_cases(cases: &mut Vec<Case>) {
     }
 }
 
-// Keyless records, timestamps of all kinds, several batches, cuts, wrong checksums and magics.
+// Covers keyless records, odd timestamps, multiple batches, truncation, and wrong checksums and magic bytes.
 fn other_cases(cases: &mut Vec<Case>) {
     let mut push = |rules: &ProduceRules, bytes: &[u8]| {
         cases.push(Case { rules: rules.clone(), bytes: Bytes::copy_from_slice(bytes) });
@@ -188,7 +188,7 @@ fn other_cases(cases: &mut Vec<Case>) {
     }
 }
 
-// Records with changed bytes, compressed and not, with a good checksum; and changed compressed bytes.
+// Mutates the records before compression, and then the compressed bytes. The batch checksum stays valid.
 fn random_cases(cases: &mut Vec<Case>) {
     let mut numbers = Numbers::new(42);
     for kind in Compression::ALL {
@@ -239,7 +239,7 @@ fn encode(cases: &[Case]) -> Vec<u8> {
     out
 }
 
-/// What we refuse and Kafka accepts, or calls an unknown server error.
+/// Returns whether we may reject a batch that Kafka accepts or fails with an unknown server error.
 fn may_be_stricter(error: &RecordError, compressed: bool, kafka_accepts: bool) -> bool {
     match error {
         // Kafka throws when it tries to renumber compressed records.
@@ -247,7 +247,7 @@ fn may_be_stricter(error: &RecordError, compressed: bool, kafka_accepts: bool) -
         // Kafka does not add up the sizes inside compressed records, and skips some checks of the
         // compressed data that other clients make.
         RecordError::Records(ReadError::Malformed(_) | ReadError::Decompress(_)) => compressed,
-        // Ids that do not exist, and headers that are cut, end in an exception of Java's.
+        // Unknown codec IDs and truncated headers cause an exception in Kafka.
         RecordError::Compression(_) | RecordError::Corrupt(_) => !kafka_accepts,
         _ => false,
     }
@@ -289,8 +289,8 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
     let header = BatchHeader::read(&case.bytes);
     let compressed =
         header.is_ok_and(|header| header.attributes.compression() != Ok(Compression::None));
-    // Kafka compresses by building the batch anew: what its builder throws at, we write, and a producer's
-    // append time becomes the time of each record there.
+    // Kafka recompresses by rebuilding the batch. Its builder throws on some batches that we accept, and it copies a
+    // producer's append time to each record.
     let odd = case.rules.compression.is_some()
         && header
             .is_ok_and(|header| header.attributes.timestamp_type() == TimestampType::LogAppendTime);

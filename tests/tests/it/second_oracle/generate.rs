@@ -1,11 +1,10 @@
-//! Writes random messages from a schema: an own small encoder, which shares nothing with the one
-//! under test but the schema files.
+//! Generates random messages with a small encoder that shares only the schema files with the codec under test.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::model::{Field, Kind, Schema, Struct, Versions};
 
-/// A message of this version. The same seed gives the same message.
+/// Generates a message of this version. The same seed gives the same message.
 pub(super) fn message(schema: &Schema, message: &Struct, version: i16, seed: u64) -> Bytes {
     let flexible = message.first_flexible.is_some_and(|from| version >= from);
     let mut generator = Generator { schema, version, flexible, state: seed + 1, depth: 0 };
@@ -73,8 +72,8 @@ impl Generator<'_> {
         out.extend_from_slice(&fields);
     }
 
-    /// Whether a tagged field has its default, which is not written. Random numbers are never
-    /// default; nulls, empty values and false may be.
+    /// Returns whether a tagged field has its default value, which is omitted. Random numbers never equal the default,
+    /// but nulls, empty values and `false` can.
     fn is_default(&self, field: &Field, content: &[u8]) -> bool {
         match (&field.kind, field.defaults_to_null()) {
             (Kind::Bool, _) => content == [0],

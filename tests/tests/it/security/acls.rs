@@ -1,4 +1,4 @@
-//! Who may do what: access control entries as clients and operators meet them.
+//! ACLs as clients and operators see them.
 
 mod oracle;
 mod spreading;
@@ -21,7 +21,7 @@ fn sorted(text: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// `kafka-acls.sh` as operators use it, and what it then says.
+/// Compares the output of `kafka-acls.sh` for typical operator commands.
 #[test]
 fn kafkas_tool_adds_lists_and_removes() {
     both_by_acls(|bootstrap| {
@@ -44,7 +44,7 @@ fn kafkas_tool_adds_lists_and_removes() {
     });
 }
 
-/// A denial counts for the next request of whoever is connected, and so does its end.
+/// Adding or removing a deny ACL affects the next request.
 #[test]
 fn what_is_denied_is_refused_until_it_is_taken_back() {
     both_by_acls(|bootstrap| {
@@ -70,10 +70,10 @@ fn what_is_denied_is_refused_until_it_is_taken_back() {
     });
 }
 
-/// `barnabas acl check` asks whatever speaks the protocol.
+/// `barnabas acl check` works against any Kafka-compatible cluster.
 #[test]
 fn the_reason_of_a_refusal_is_found_in_one_command() {
-    // What Kafka hides makes no difference where ACLs speak of a topic.
+    // Broker configs that Kafka does not expose are irrelevant for a topic that has ACLs.
     both_by_acls(|bootstrap| {
         let check = |question: &str| {
             let mut command = Command::new(barnabas_binary());

@@ -1,5 +1,4 @@
-//! Keys and certificates in all forms in which people have them, made by the tools that people use: each
-//! serves clients on a listener of its own.
+//! Keys and certificates in all common formats, created with the usual tools, and their rotation.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,7 +14,7 @@ use tests::ports::free_port;
 use tests::secured::{Access, Authority, Secured};
 use tests::tool::{kcat, output_of, run_kcat};
 
-/// Makes an authority, certificates as recipes in the web have them, and stores; the password is `secret`.
+/// Creates a CA, certificates as common tutorials do, and keystores. The password is `secret`.
 const RECIPES: &str = r#"
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem
 openssl req -newkey rsa:2048 -nodes -subj /CN=localhost -keyout rsa.key -out rsa.csr
@@ -48,8 +47,7 @@ keytool -importkeystore -srckeystore openssl.p12 -srcstorepass secret -destkeyst
 keytool -importcert -noprompt -alias ca -file ca.pem -keystore trust.jks -storetype JKS -storepass secret
 "#;
 
-/// Listeners, the file with their key, and what else they are told. One asks for a certificate, and is shown an
-/// old one.
+/// Each listener with its keystore and extra configs. `V1` requires a client certificate and gets an X.509 v1 one.
 const KEYSTORES: [(&str, &str, &str); 10] = [
     ("V1", "v1.pem", "client.auth=required"),
     ("ALONE", "alone.pem", ""),
@@ -63,7 +61,7 @@ const KEYSTORES: [(&str, &str, &str); 10] = [
     ("OLD", "old.jks", "keystore.password=secret key.password=another"),
 ];
 
-/// One listener for each keystore, beside a plain one for the node itself.
+/// Returns a node with one listener per keystore, plus a plaintext inter-broker listener.
 fn node(directory: &Path) -> (Node, Vec<String>) {
     let node = Node::new();
     let mut listeners = vec![format!("PLAINTEXT://{}", node.bootstrap())];
@@ -114,8 +112,7 @@ fn keystores_of_every_kind_serve() {
     }
 }
 
-/// A folder as Kubernetes mounts a secret: the file is behind a link to a folder behind a link, and that one is
-/// swapped.
+/// A directory laid out like a Kubernetes secret volume, where an update swaps the `..data` symlink.
 struct Volume<'a>(&'a Path);
 
 impl Volume<'_> {
@@ -133,7 +130,7 @@ impl Volume<'_> {
     }
 }
 
-/// What a listener shows to whoever connects now.
+/// Returns the certificate that a listener currently presents.
 pub(super) fn served(address: &str) -> String {
     let mut openssl = Command::new("openssl");
     let said = output_of(openssl.args(["s_client", "-connect", address]), "").stdout;
@@ -141,7 +138,7 @@ pub(super) fn served(address: &str) -> String {
     certificate.split_once("-----END").unwrap().0.to_owned()
 }
 
-/// Says at its end that it is over, also when that comes by a panic.
+/// Sets the flag when it is dropped, including during a panic.
 struct Until<'a>(&'a AtomicBool);
 
 impl Drop for Until<'_> {
@@ -180,7 +177,7 @@ fn certificates_are_renewed_under_load_without_a_failed_request() {
         wait_until("the new certificate is served", || (served(&address) != before).then_some(()));
     });
 
-    // And by a word of the operator, at once, unless it cannot be.
+    // A config change applies immediately, unless the new keystore is invalid.
     let alter = |keystore: &Path| {
         let words = format!(
             "--alter --entity-type brokers --entity-name 1 \
@@ -201,8 +198,8 @@ fn certificates_are_renewed_under_load_without_a_failed_request() {
     broker.stop();
 }
 
-/// First everybody believes both authorities, then everybody has a certificate of the new one, then nobody
-/// believes the old one: nodes connect to each other by what is in their files now.
+/// The rotation has three steps: trust both CAs, replace all certificates, and remove the old CA. Nodes use their
+/// current files for connections to each other.
 #[test]
 fn a_cluster_gets_another_authority_while_it_runs() {
     let (secured, elsewhere) = (Secured::new("SSL"), tempfile::tempdir().unwrap());

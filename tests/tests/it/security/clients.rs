@@ -1,5 +1,5 @@
-//! The world's clients by TLS and SASL, as a user who may do what he needs and nothing else; and what they notice
-//! while a certificate is renewed and a user is taken away.
+//! Third-party clients over TLS and SASL with minimal permissions, and clients during certificate rotation and user
+//! deletion.
 
 use std::fs;
 use std::process::Command;
@@ -16,12 +16,12 @@ use crate::against::assert_same;
 
 const CLIENTS: [&str; 5] = ["confluent-kafka", "franz-go", "java", "kafka-python", "sarama"];
 
-/// Has an admin ask something.
+/// Runs one of Kafka's tools as the admin user.
 fn admin(secured: &Secured, bootstrap: &str, name: &str, words: &str) {
     let _ = secured.admin().run(name, bootstrap, words).ok();
 }
 
-/// Makes alice, who may do everything to what is called `letters-...`.
+/// Creates the user alice with full access to resources whose names start with `letters-`.
 pub(super) fn let_in_alice(secured: &Secured, bootstrap: &str) {
     let scram = format!("SCRAM-SHA-512=[password={}]", password("alice"));
     let make = format!("--alter --entity-type users --entity-name alice --add-config {scram}");
@@ -31,7 +31,7 @@ pub(super) fn let_in_alice(secured: &Secured, bootstrap: &str) {
     admin(secured, bootstrap, "kafka-acls", allow);
 }
 
-/// What each client says of its conversation with the broker, in the order of their names.
+/// Runs the scenario with every client and returns their transcripts in order.
 fn converse(secured: &Secured, bootstrap: &str) -> String {
     let_in_alice(secured, bootstrap);
     let Access { authority, login, .. } = secured.access("alice");
@@ -58,7 +58,7 @@ fn the_worlds_clients_get_in() {
     assert_same(&ours, &converse(&secured, &secured.kafka().bootstrap()));
 }
 
-/// The end of the certificate that a PEM file begins with.
+/// Returns the last line of the first certificate in a PEM file.
 fn signature(pem: &str) -> &str {
     let (certificate, _) = pem.split_once("-----END CERTIFICATE").expect("a certificate");
     certificate.trim_end().rsplit('\n').next().expect("a line")
@@ -82,7 +82,7 @@ fn who_writes_notices_no_new_certificate() {
     let new = fs::read_to_string(secured.authority().certificate("node").pem()).unwrap();
     wait_until("the new certificate is served", || {
         write_one();
-        // Who comes now has to be let in too.
+        // New connections must work too.
         let _ = kcat(&bootstrap, &format!("{access} -L"), "");
         served(&bootstrap).contains(signature(&new)).then_some(())
     });

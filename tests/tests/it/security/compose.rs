@@ -1,5 +1,5 @@
-//! The nodes of `docker-compose.secure.yml`, with exactly the environment that it gives them, in a network in
-//! which they have their names; what needs an engine is in `ecosystem/container.rs`.
+//! Runs the nodes of `docker-compose.secure.yml` with its environment and host names, but without a container engine.
+//! `ecosystem/container.rs` uses a real engine.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,10 +13,10 @@ use tests::tool::{Answer, output_of};
 
 const PASSWORD: &str = "the-land-surveyor";
 
-/// Has a program know the nodes' names: `sh -c NAMES sh HOSTS PROGRAM...`.
+/// Runs a program with a custom hosts file: `sh -c WITH_HOSTS sh HOSTS PROGRAM...`.
 const NAMES: &str = r#"mount --bind "$1" /etc/hosts; shift; exec "$@""#;
 
-/// The variables that the file sets for each node: those of all, and its own.
+/// Returns each node's environment: the shared variables and its own.
 fn environments(file: &str) -> Vec<BTreeMap<String, String>> {
     let variables = |section: &str| {
         let lines = section.lines().filter_map(|line| line.trim().split_once(": "));
@@ -30,7 +30,7 @@ fn environments(file: &str) -> Vec<BTreeMap<String, String>> {
     own.map(with_all).collect()
 }
 
-/// A value in which `${NAME:-default}` and `${NAME:?sentence}` are what a user of the file would have.
+/// Expands `${NAME:-default}` to its default, and `${NAME:?message}` to the password.
 fn filled_in(value: &str) -> String {
     let Some((before, rest)) = value.split_once("${") else { return value.to_owned() };
     let (variable, after) = rest.split_once('}').expect("a whole reference");
@@ -38,17 +38,17 @@ fn filled_in(value: &str) -> String {
     format!("{before}{filled}{}", filled_in(after))
 }
 
-/// A program in the network of the test, or at the place of a node, that knows the names.
+/// Builds a command that resolves the nodes' names and runs in the test's network or, with `runner`, in a node's.
 fn command(place: Option<Vec<String>>, directory: &Path, program: &[&str]) -> Command {
     let mut command = Command::new("env");
-    // As in a container it sees no other processes, and its first one takes it along when it ends.
+    // As in a container, it has its own PID namespace, which ends with its first process.
     let alone = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
     command.args(place.unwrap_or_default()).args(alone).args(["sh", "-c", NAMES, "sh"]);
     command.arg(directory.join("hosts")).args(program).current_dir(directory);
     command
 }
 
-/// What the container's health check does.
+/// Runs the container's health check.
 fn health(node: &Process, words: &[&str]) -> Answer {
     let parent = node.pid();
     let child = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap();
@@ -91,7 +91,7 @@ fn the_secure_compose_file_makes_a_cluster_that_lets_in_admin_alone() {
     assert_eq!(nodes.len(), 3);
     for node in &nodes {
         let _ = node.wait_for_line("Kafka Server started");
-        // It would have something to say of a set-up that protects less than it seems to.
+        // The broker would warn about a setup that is less secure than it appears.
         let said = node.output();
         assert!(!said.contains("WARN broker::run"), "{said}");
         let _ = health(node, &[]).ok();

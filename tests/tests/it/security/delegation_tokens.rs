@@ -1,5 +1,5 @@
-//! Delegation tokens: `kafka-delegation-tokens` makes and ends them, Java's client and franz-go log in with them, and
-//! only some may have them made and see them. The same by Barnabas and by Kafka.
+//! Delegation tokens, compared with Kafka: managing them with `kafka-delegation-tokens`, authenticating with the Java
+//! client and franz-go, and the required permissions.
 
 mod limits;
 mod revocation;
@@ -15,7 +15,7 @@ use tests::tool::{Answer, output_of};
 use super::clients::let_in_alice;
 use crate::import::{import, server_properties};
 
-/// The setting that all nodes make the secrets of tokens with.
+/// The config key of the secret from which all nodes derive token HMACs.
 const KEY: &str = "delegation.token.secret.key";
 
 fn tokens(bootstrap: &str, access: &Access, words: &str) -> Answer {
@@ -26,7 +26,7 @@ fn topics(bootstrap: &str, access: &Access) -> Answer {
     access.run("kafka-topics", bootstrap, "--list")
 }
 
-/// A new token of alice's that bob may renew: who has it, and its secret.
+/// Creates a token owned by alice that bob can renew. Returns credentials that use it, and its HMAC.
 fn make(bootstrap: &str, secured: &Secured) -> (Access, String) {
     let words = "--create --max-life-time-period -1 --renewer-principal User:bob";
     let made = tokens(bootstrap, &secured.access("alice"), words).ok();
@@ -36,7 +36,7 @@ fn make(bootstrap: &str, secured: &Secured) -> (Access, String) {
     (secured.access("alice").with_token(id, hmac), hmac.to_owned())
 }
 
-/// The error that a tool ends with.
+/// Returns the exception message of a failed tool.
 fn error(answer: Answer) -> String {
     let said = answer.failed();
     let line = said.lines().find(|line| line.contains("Exception: ")).unwrap_or(&said);
@@ -47,7 +47,7 @@ fn life_of_a_token(bootstrap: &str, secured: &Secured) -> Vec<String> {
     let [alice, bob, carol] = ["alice", "bob", "carol"].map(|user| secured.access(user));
     let (holder, hmac) = make(bootstrap, secured);
     let mut said = vec![topics(bootstrap, &holder).ok()];
-    // Who has a token cannot make others with it.
+    // A token cannot be used to create more tokens.
     said.push(error(tokens(bootstrap, &holder, "--create --max-life-time-period -1")));
     said.push(error(tokens(bootstrap, &alice, "--renew --renew-time-period -1 --hmac AAAA")));
     let renew = format!("--renew --renew-time-period -1 --hmac {hmac}");
@@ -82,7 +82,7 @@ fn a_token_logs_in_until_it_ends_and_moves_from_kafka() {
     moved.stop();
 }
 
-/// What alice alone may do, by a client of another language; then on the other nodes, after all were stopped.
+/// A Go client gets alice's permissions through the token, which also works on other nodes after a full restart.
 #[test]
 fn who_has_a_token_is_its_owner_on_every_node() {
     let secured = Secured::new("SASL_SSL").with_authorizer().with(KEY, "t-hush");

@@ -1,5 +1,4 @@
-//! What the tests take for a secured cluster is one to Apache Kafka too: it starts with those files, lets
-//! in whom they name, and nobody else.
+//! Validates the secured test setup against Apache Kafka, which must start with it and admit only the configured users.
 
 use protocol_codec::messages::metadata;
 use tests::client::Client;
@@ -7,7 +6,7 @@ use tests::kafka::Kafka;
 use tests::secured::Secured;
 use tests::tool::{kcat, run_kcat};
 
-/// Java, librdkafka and the wire client as an admin, and a user whom no ACL allows anything.
+/// Checks that Java, librdkafka and the protocol client work as admin, and that a user without ACLs is denied.
 fn let_in(secured: &Secured, kafka: &Kafka) {
     let (bootstrap, admin) = (kafka.bootstrap(), secured.admin());
     let _ = admin.run("kafka-topics", &bootstrap, "--create --topic letters").ok();

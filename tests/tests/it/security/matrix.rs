@@ -1,9 +1,8 @@
-//! Every API, asked by those who may do everything, nothing, one thing alone and everything but one thing:
-//! Barnabas refuses what Apache Kafka refuses, and says no more.
+//! The authorization matrix: every API is called with all permissions, none, exactly one, and all but one. Barnabas
+//! must deny whatever Apache Kafka denies, and must reveal no more.
 //!
-//! Who asks is told by his address, so no one has to log in: the rules are for `User:ANONYMOUS` at a host.
-//! Which rights matter to an API is what [`broker::dispatch::APIS`] says, so what is served in
-//! future is asked here too.
+//! Callers are identified by IP address, so the ACLs are for `User:ANONYMOUS` at a host and no authentication is
+//! needed. The relevant permissions come from [`broker::dispatch::APIS`], so new APIs are covered automatically.
 
 mod caller;
 mod facts;
@@ -26,7 +25,7 @@ use tests::ports::free_port;
 
 const SHOWN: usize = 30;
 
-/// All answers to somebody about an API.
+/// All responses to one caller for one API version.
 #[derive(Debug)]
 struct Asked {
     who: String,
@@ -57,7 +56,7 @@ fn whoever_asks_whatever_is_answered_as_by_kafka() {
     complain("permissions in the API table affect no response", &idle(&rows, &ours));
 }
 
-/// He reaches the listener of the controllers, and could change everything by it.
+/// A client that reaches the controller listener could otherwise change all metadata.
 #[test]
 fn who_may_not_act_for_the_cluster_takes_no_part_in_the_quorum() {
     let controller = format!("127.0.0.1:{}", free_port());
@@ -97,7 +96,7 @@ fn difference(who: &str, ours: &Answer, theirs: &Answer) -> Option<String> {
     (a != b).then(|| format!("{who}: {question}\n  Barnabas {a}\n  Kafka    {b}"))
 }
 
-/// Asked only about groups at work, which nobody has here: their topics are hidden, or made.
+/// Checked only for active groups, whose topics are hidden or auto-created. This test has no active groups.
 const ABOUT_GROUPS_AT_WORK: [&str; 7] = [
     "ConsumerGroupDescribe: (Describe, Topic)",
     "DeleteShareGroupOffsets: (Read, Topic)",
@@ -118,8 +117,7 @@ const FOR_DEAD_LETTER_TOPICS: [&str; 6] = [
     "IncrementalAlterConfigs: (Create, Topic)",
 ];
 
-/// What the table says is asked, although neither to have this right alone nor to lack it alone makes a
-/// difference.
+/// Returns the permissions in the API table for which neither having only it nor lacking only it changes a response.
 fn idle(rows: &[Row], asked: &[Asked]) -> Vec<String> {
     let mut idle = Vec::new();
     for row in rows {
@@ -138,7 +136,7 @@ fn idle(rows: &[Row], asked: &[Asked]) -> Vec<String> {
     idle
 }
 
-/// What somebody was told by an API, in the versions that all have asked in.
+/// Returns the facts that an API revealed to a caller with `rights`, in the versions that all callers use.
 fn told<'a>(
     asked: &'a [Asked],
     row: &Row,
@@ -154,8 +152,8 @@ fn told<'a>(
     told
 }
 
-/// Has everybody ask all that could depend on his rights, or, in the long form, everything in every version.
-/// What deletes comes last.
+/// Sends, for each identity, the requests that could depend on its permissions. The long form sends all requests in all
+/// versions. Deletions come last.
 fn ask_all(bootstrap: &str, rows: &[Row]) -> Vec<Asked> {
     let mut everybody = everybody(rows);
     rules::prepare(bootstrap, &mut everybody);
@@ -171,7 +169,7 @@ fn ask_all(bootstrap: &str, rows: &[Row]) -> Vec<Asked> {
                 requests::ask(&mut caller, row.name, version, &who.own);
                 let mut answers = std::mem::take(&mut caller.answers);
                 if row.questions.is_empty() {
-                    // Everybody is told what there is, which is compared elsewhere.
+                    // This API needs no permission, and other tests compare its content.
                     let is_code = |fact: &String| fact.starts_with("error_code");
                     answers.iter_mut().for_each(|answer| answer.facts.retain(is_code));
                 }
@@ -188,7 +186,7 @@ fn ask_all(bootstrap: &str, rows: &[Row]) -> Vec<Asked> {
     all
 }
 
-/// Who may do nothing asks in every version, the others in the last and the first one.
+/// Returns the versions to send: all of them, or only the first and the last.
 fn versions(row: &Row, asks_all: bool) -> Vec<i16> {
     let (first, last) = (*row.versions.start(), *row.versions.end());
     let mut versions: Vec<i16> = row.versions.clone().rev().collect();

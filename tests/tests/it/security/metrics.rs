@@ -1,4 +1,4 @@
-//! Who gets in, who does not, and what the authorizer says, as dashboards see it.
+//! The metrics for authentication results and authorizer decisions.
 
 use protocol_codec::messages::metadata;
 use tests::client::{Client, ask, ask_as};

@@ -1,4 +1,4 @@
-//! OAUTHBEARER: a provider with an authority of its own, its tokens, and who gets in by them.
+//! OAUTHBEARER authentication against a fake identity provider with its own CA.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -25,7 +25,7 @@ use crate::page::answer;
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
-/// Serves its public keys over HTTPS, and signs tokens: those of alice for whoever sends a form.
+/// An identity provider that serves its JWKS over HTTPS and returns a token for alice on every POST.
 struct Provider {
     url: String,
     keys: Arc<Mutex<Vec<(String, KeyPair)>>>,
@@ -62,7 +62,7 @@ impl Provider {
                     };
                     let length = body.len();
                     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
-                    // Whoever asked may have gone.
+                    // The client may have disconnected.
                     let _sent = stream.write_all(format!("{head}{body}").as_bytes());
                     stream.conn.send_close_notify();
                     let _sent = stream.flush();
@@ -77,7 +77,7 @@ impl Provider {
         self.keys.lock().unwrap().push((kid.to_owned(), key));
     }
 
-    /// A token by the newest key, for so many seconds.
+    /// Signs a token with the newest key that expires in `seconds`.
     fn token(&self, user: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
         let keys = self.keys.lock().unwrap();
@@ -94,7 +94,7 @@ impl Provider {
     }
 }
 
-/// A request, with the form that it may have.
+/// Reads an HTTP request, including its form body.
 fn read(stream: &mut impl std::io::Read) -> Option<String> {
     let (mut request, mut some) = (String::new(), [0; 4096]);
     loop {
@@ -119,7 +119,7 @@ fn jwks(keys: &[(String, KeyPair)]) -> String {
     format!(r#"{{"keys":[{}]}}"#, keys.join(","))
 }
 
-/// A node that lets in nobody without a token.
+/// Returns a node that accepts only OAUTHBEARER.
 fn node(secured: &Secured, provider: &Provider) -> Node {
     let authority = secured.authority().pem();
     let jaas = format!("{MODULE} ssl.truststore.location=\"{}\";", authority.display());
@@ -136,7 +136,7 @@ fn node(secured: &Secured, provider: &Provider) -> Node {
         .with("sasl.oauthbearer.clock.skew.seconds", "0")
 }
 
-/// Shows a token; what a client hears first.
+/// Presents a token and returns the first response.
 fn show(client: &mut Client, token: &str) -> sasl_authenticate::Response {
     let mechanism = "OAUTHBEARER".into();
     assert_eq!(client.call(1, &sasl_handshake::Request { mechanism }).error_code, 0);
@@ -151,7 +151,7 @@ fn gets_in(bootstrap: &str, token: &str) -> bool {
         assert_eq!(answer.error_code, 0, "{answer:?}");
         return client.call(1, &metadata::Request::default()).brokers.len() == 1;
     }
-    // It is told why, says that it has understood, and is out.
+    // The broker sends a JSON error, the client acknowledges it, and the broker closes the connection.
     assert_eq!(&*answer.auth_bytes, br#"{"status":"invalid_token"}"#);
     let understood = sasl_authenticate::Request { auth_bytes: b"\x01"[..].into() };
     let answer = client.call(2, &understood);
@@ -167,7 +167,7 @@ fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
     let provider = Provider::start(&secured);
     let broker = node(&secured, &provider).start();
     let bootstrap = broker.bootstrap();
-    // The keys are read while the broker starts.
+    // The broker fetches the keys in the background during startup.
     wait_until("the broker has the provider's keys", || {
         gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
@@ -175,13 +175,13 @@ fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
     let stranger = Provider::start(&secured);
     assert!(!gets_in(&bootstrap, &stranger.token("alice", 60)));
 
-    // A new key is found when the first token names it.
+    // A token with an unknown key ID triggers a refresh.
     provider.make_key("second");
     wait_until("the broker has the new key", || {
         gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
 
-    // A connection is served no longer than its token is valid.
+    // The session ends when the token expires.
     let mut client = Client::connect(&bootstrap);
     let lifetime = show(&mut client, &provider.token("alice", 3)).session_lifetime_ms;
     assert!((1..=3000).contains(&lifetime), "{lifetime}");
@@ -248,7 +248,7 @@ fn clients_and_the_page_log_in_with_tokens() {
          -Dorg.apache.kafka.sasl.oauthbearer.allowed.files={}",
         token.display()
     );
-    // The same without Java, and with a token that the provider gives out.
+    // The CLI uses the same settings, and later also a token from the provider's endpoint.
     let barnabas = |settings: &[String]| {
         std::fs::write(&file, settings.join("\n")).unwrap();
         let mut command = Command::new(barnabas_binary());

@@ -1,4 +1,4 @@
-//! The lines of `docs/SECURITY.md` that people copy, run as they stand.
+//! Runs the shell commands in `docs/SECURITY.md` verbatim.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -19,7 +19,7 @@ const TOOLS: [&str; 5] = [
     "kafka-topics",
 ];
 
-/// Programs by the names that people call them by.
+/// Installs `barnabas` and Kafka's tools in `directory` under their usual names.
 fn programs(directory: &Path) {
     symlink(barnabas_binary(), directory.join("barnabas")).expect("the directory is new");
     for name in TOOLS {
@@ -37,7 +37,7 @@ fn the_lines_to_copy_work_as_they_stand() {
     let page = fs::read_to_string(workspace().join("docs/SECURITY.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     programs(directory.path());
-    // Only the port is another one: others may have it.
+    // Only the port is changed, because 9092 may be in use.
     let lines = blocks(&page, "sh").concat().replace(":9092", &format!(":{}", free_port()));
     let script = format!("trap 'kill %1; wait' EXIT\nset -e\n{lines}");
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());

@@ -1,5 +1,5 @@
-//! Quotas as operators set them and as clients feel them. How long each client is throttled is tried with a
-//! made-up clock (`broker/src/quota/tests.rs`); here real time passes, for half a minute in the long form.
+//! Quotas, as operators set them and as clients experience them. `broker/src/quota/tests.rs` checks throttle times with
+//! a simulated clock. These tests use real time, about half a minute in the long form.
 
 use std::process::Command;
 use std::thread;
@@ -19,7 +19,7 @@ use tests::transactions::produce_request;
 
 use crate::against::{both, wire};
 
-/// Sets quotas of one client id.
+/// Sets the quotas of a client ID. A value of 0 removes the quota.
 fn limit(client: &mut Client, client_id: &str, quotas: &[(&str, f64)]) {
     let op = |(key, value): &(&str, f64)| OpData {
         key: (*key).into(),
@@ -40,7 +40,7 @@ fn kafka_configs_sets_shows_and_removes_quotas() {
             let said = run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments}"));
             let said = if said.success { said.stdout } else { said.stdout + &said.stderr };
             let mut words: Vec<&str> = said.split([' ', ',', '\n']).collect();
-            // Kafka writes configs in no order of its own.
+            // Kafka prints configs in an unspecified order.
             words.sort_unstable();
             words.join(" ") + "\n"
         };
@@ -62,7 +62,7 @@ fn kafka_configs_sets_shows_and_removes_quotas() {
     });
 }
 
-/// One that has used up its quota is refused, if it knows the error, and served late if it does not.
+/// A client over its quota gets an error in versions that support it, and is only throttled in older ones.
 #[test]
 fn who_creates_too_many_partitions_is_refused() {
     wire(|session| {
@@ -78,7 +78,7 @@ fn who_creates_too_many_partitions_is_refused() {
         };
         let create =
             |topics| create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
-        // Five and a half are there.
+        // The burst allows 5.5 partitions.
         let topics = vec![topic("mutated-a", 3), topic("mutated-b", 9), topic("mutated-c", 1)];
         let created = client.call(7, &create(topics));
         let mut results: Vec<_> = created
@@ -113,7 +113,7 @@ fn who_creates_too_many_partitions_is_refused() {
         let mut client = session.connect().named(name);
         let answer = client.call(4, &request);
         session.note("DeleteTopics 4", &(&answer.responses, answer.throttle_time_ms > 0));
-        // Another client has no part in it.
+        // Other clients are unaffected.
         let mut client = session.connect();
         let answer = client.call(7, &create(vec![topic("mutated-d", 20)]));
         session.note("others", &(answer.topics[0].error_code, answer.throttle_time_ms));
@@ -121,7 +121,7 @@ fn who_creates_too_many_partitions_is_refused() {
     });
 }
 
-/// Asks for one batch.
+/// Builds a Fetch request for one batch.
 fn fetch_of(topic: &str, fetch_offset: i64) -> fetch::Request {
     let partition =
         fetch::FetchPartition { fetch_offset, partition_max_bytes: 4000, ..Default::default() };
@@ -146,25 +146,25 @@ fn a_share_consumer_pays_for_its_records() {
     broker.stop();
 }
 
-/// A new connection is no way round, with a session or without.
+/// Reconnecting does not bypass the quota, with or without a fetch session.
 #[test]
 fn a_consumer_that_has_used_up_its_quota_gets_nothing_by_any_connection() {
     wire(|session| {
         let (topic, name) = ("fetched-slowly", "consuming");
         create_topic(&mut session.client, topic, 1, &[]);
         session.settle();
-        // The third uses the quota up for so long that no slow machine sees the end of it.
+        // The third batch exceeds the quota by so much that it stays exhausted even on a slow machine.
         for size in [4000, 4000, 40_000] {
             let records = [(0, vec![b'x'; size])];
             let request = produce_request(BatchBuilder::new(), (topic, &[0]), &records);
             let answer = session.client.call(9, &request);
             assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         }
-        // Ten thousand bytes at once.
+        // This allows a burst of 10,000 bytes.
         limit(&mut session.client, name, &[("consumer_byte_rate", 1000.0)]);
         session.settle();
         let mut id = 0;
-        // The third batch is asked for twice, and then the first one without the session.
+        // The third batch is fetched twice, and then the first one in a new session.
         for (session_epoch, fetch_offset) in [(0, 0), (1, 1), (2, 2), (3, 2), (0, 0)] {
             let request = fetch::Request {
                 session_id: if session_epoch == 0 { 0 } else { id },
@@ -181,8 +181,7 @@ fn a_consumer_that_has_used_up_its_quota_gets_nothing_by_any_connection() {
     });
 }
 
-/// Bytes a second that a client gets through for so long, request after request, whatever the answers say
-/// of throttling; and the longest time they have told.
+/// Repeats `step` for `time` and ignores throttle times. Returns the bytes per second and the longest throttle time.
 fn measure(mut once: impl FnMut() -> (usize, i32), time: Duration) -> (f64, i32) {
     let begun = Instant::now();
     let (mut bytes, mut told_ms) = (0, 0);
@@ -239,11 +238,11 @@ fn producers_and_consumers_keep_to_their_quotas_and_their_neighbours_are_free() 
     let bootstrap = broker.bootstrap();
     let mut client = Client::connect(&bootstrap);
     create_topic(&mut client, "measured", 1, &[]);
-    // As small as those of real producers: each request that comes too early is let through, as in Kafka.
+    // Requests have a realistic size, because as in Kafka, a request that arrives early is still served.
     let (bytes, short) = (10_000, Duration::from_secs(2));
     let alone = write(&bootstrap, "free", bytes, short).0;
     let slow = rounds(100, 1000) as f64 * 1000.0;
-    // Whole windows: whoever was silent may use ten seconds' worth at once, and again when it is forgotten.
+    // Measure whole windows: an idle client can burst ten seconds of quota, and again once that sample expires.
     let time = Duration::from_secs(rounds(3, 33) as u64);
     limit(&mut client, "slow", &[("producer_byte_rate", slow), ("consumer_byte_rate", 2.0 * slow)]);
     let (produced, consumed, beside) = thread::scope(|scope| {

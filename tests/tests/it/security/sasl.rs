@@ -1,5 +1,4 @@
-//! SASL: what a client is told on his way in, and who does not get in. The same by Barnabas and by Kafka, where Kafka
-//! has an answer.
+//! SASL authentication, compared with Kafka where Kafka has the same feature.
 
 use std::time::Duration;
 
@@ -11,13 +10,13 @@ use tests::client::Client;
 use tests::secured::{Secured, password};
 use tests::tool::{kcat, run_kcat};
 
-/// What a client does.
+/// One client action.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Versions(i16),
     Handshake(i16, &'static str),
     Authenticate(i16, &'static str),
-    /// A message without a request around it.
+    /// A raw SASL token without a request header.
     Bare(&'static str),
     Metadata,
 }
@@ -26,7 +25,7 @@ use Step::{Authenticate, Bare, Handshake, Metadata, Versions};
 
 const ALICE: &str = "\0alice\0alice-secret";
 
-/// Each on a connection of its own, until the broker closes it.
+/// Each exchange runs on its own connection, until the broker closes it.
 const CONVERSATIONS: &[&[Step]] = &[
     &[Versions(4), Handshake(1, "PLAIN"), Authenticate(2, ALICE), Metadata, Versions(4)],
     &[Handshake(1, "PLAIN"), Authenticate(0, ALICE), Handshake(1, "PLAIN"), Authenticate(2, ALICE)],
@@ -46,7 +45,7 @@ const CONVERSATIONS: &[&[Step]] = &[
     &[Authenticate(2, ALICE)],
 ];
 
-/// What the broker says to it.
+/// Runs the steps and returns a transcript of the responses.
 fn converse(bootstrap: &str, steps: &[Step]) -> String {
     let mut client = Client::connect(bootstrap);
     let mut said = format!("{steps:?}\n");
@@ -121,7 +120,7 @@ fn start(properties: &[(&str, &str)]) -> (Node, Barnabas) {
     (node, broker)
 }
 
-/// KIP-368.
+/// Re-authentication (KIP-368).
 #[test]
 fn a_session_ends_unless_he_authenticates_again() {
     let (_node, broker) = start(&[("connections.max.reauth.ms", "1500")]);
@@ -130,7 +129,7 @@ fn a_session_ends_unless_he_authenticates_again() {
     assert!(serves(&mut silent));
     let mut other = Client::connect(&broker.bootstrap());
     log_in(&mut other, "alice");
-    // The session has to be over, and nothing says when it is.
+    // No event signals the end of the session, so the test must sleep.
     std::thread::sleep(Duration::from_millis(1600));
     assert!(!serves(&mut silent));
     assert_eq!(log_in(&mut other, "alice").error_code, 0);
@@ -172,7 +171,7 @@ fn whoever_guesses_is_kept_waiting() {
     let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
     assert!(guessing.try_call(1, &handshake).is_some());
     guessing.send(1, &sasl_authenticate::Request { auth_bytes: "\0alice\0wrong".into() });
-    // Others are served meanwhile.
+    // Other clients are served meanwhile.
     let mut alice = Client::connect(&broker.bootstrap());
     log_in(&mut alice, "alice");
     assert!(serves(&mut alice));
@@ -198,7 +197,7 @@ fn set(admin: &mut Client, name: &str, value: &str) {
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// Kafka wants a restart for this.
+/// Kafka needs a restart for this.
 #[test]
 fn users_of_plain_come_and_go_while_the_broker_runs() {
     const KEY: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
@@ -220,7 +219,7 @@ fn users_of_plain_come_and_go_while_the_broker_runs() {
     broker.stop();
 }
 
-/// Nodes whose users stand nowhere but in their own settings: nobody could have told the metadata of them yet.
+/// Returns a setup whose SCRAM credentials exist only in the nodes' configs, not yet in the metadata.
 fn secured_by(mechanism: &str) -> Secured {
     let jaas = "org.apache.kafka.common.security.scram.ScramLoginModule required \
                 username=\"node\" password=\"node-secret\";";
@@ -238,7 +237,7 @@ fn secured_by(mechanism: &str) -> Secured {
 #[test]
 fn nodes_log_in_at_each_other_and_form_a_cluster() {
     for secured in [Secured::new("SASL_SSL"), secured_by("SCRAM-SHA-512")] {
-        // They have to log in again all the time.
+        // A short lifetime forces frequent re-authentication.
         let secured = secured.with("connections.max.reauth.ms", "3000");
         let mut cluster = secured.cluster();
         cluster.start_all();
@@ -256,7 +255,7 @@ fn nodes_log_in_at_each_other_and_form_a_cluster() {
     }
 }
 
-/// Else no two nodes would speak any more, and nobody could undo it.
+/// Deleting it would break all inter-node connections, and the deletion could not be undone.
 #[test]
 fn the_user_of_the_nodes_is_not_deleted_while_they_need_him() {
     const MECHANISM: &str = "SCRAM-SHA-512";
@@ -274,7 +273,7 @@ fn the_user_of_the_nodes_is_not_deleted_while_they_need_him() {
     cluster.stop_together(&[1, 2, 3]);
 }
 
-/// librdkafka and Java, by what nodes log in by.
+/// librdkafka and Java authenticate with the nodes' own credentials.
 #[test]
 fn clients_log_in_by_scram() {
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {

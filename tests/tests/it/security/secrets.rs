@@ -1,4 +1,4 @@
-//! Passwords are in files and requests, and nowhere else.
+//! Passwords never appear in logs, responses or command output.
 
 use std::fs;
 use std::process::Command;

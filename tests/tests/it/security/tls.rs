@@ -1,4 +1,4 @@
-//! Listeners that speak TLS, with the world's clients and with strangers.
+//! TLS listeners with third-party clients and with misbehaving connections.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use tests::environment::workspace;
 use tests::secured::{Access, Secured};
 use tests::tool::{kcat, output_of};
 
-/// Records longer than any TLS record, and one of one byte.
+/// Returns three records that exceed the size of a TLS record, and one of a single byte.
 fn records() -> String {
     let long = |letter: &str| letter.repeat(700_000) + "\n";
     ["a", "b", "c"].map(long).concat() + "d\n"
@@ -35,7 +35,7 @@ fn java_and_librdkafka_read_what_the_other_has_written() {
     broker.stop();
 }
 
-/// Writes and reads records of a megabyte less a bit.
+/// Writes and reads records of up to almost a megabyte.
 const KAFKA_PYTHON: &str = r#"
 import sys
 from kafka import KafkaConsumer, KafkaProducer
@@ -84,7 +84,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 fn strangers_hold_nobody_up_and_are_named() {
     let secured = Secured::new("SSL");
     let mut broker = secured.node().start();
-    // The beginning of a ClientHello of 512 bytes, of which no more comes.
+    // The start of a 512-byte ClientHello that is never completed.
     let begun = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     let half_open: Vec<TcpStream> = (0..1000)
         .map(|number| {
@@ -103,7 +103,7 @@ fn strangers_hold_nobody_up_and_are_named() {
     plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).expect("the broker reads");
     assert!(is_closed(&mut plain));
     let _ = broker.process().wait_for_line("set security.protocol=SSL");
-    // They are closed in the end, though nothing comes from them.
+    // The broker eventually closes the idle connections.
     for mut stream in half_open {
         assert!(is_closed(&mut stream));
     }

@@ -156,7 +156,7 @@ fn secure_clients_and_broker_keys_are_accepted() {
         "cert=v1-by-p521",
         "cert=p256 curve=secp521r1",
         "cert=rsa curve=secp521r1 tls=1_2",
-        // By default the broker asks OpenSSL for a second ClientHello. With one curve it does not.
+        // By default the broker sends OpenSSL a HelloRetryRequest. With a single curve it does not.
         "cert=p256 name=kafka.1",
         "cert=p256 name=kafka.1 curve=prime256v1",
         "cert=p256 name=kafka.1 tls=1_2",

@@ -1,5 +1,4 @@
-//! Where credentials come from: the first users of a cluster, `kafka-configs`, and that a new one is known to all
-//! brokers when its maker hears of it.
+//! SCRAM credentials: bootstrap users, and propagation of new users to all brokers before the response.
 
 use protocol_codec::messages::{alter_user_scram_credentials, describe_user_scram_credentials};
 use tests::barnabas::Node;
@@ -8,7 +7,7 @@ use tests::cluster::{Cluster, NODES};
 
 use crate::api::alter_user_scram_credentials::set;
 
-/// Users with the mechanism and iterations of each credential.
+/// Returns each user with the mechanism and iteration count of each credential.
 pub(crate) fn users(client: &mut Client) -> Vec<(String, Vec<(i8, i32)>)> {
     let answer = client.call(0, &describe_user_scram_credentials::Request::default());
     assert_eq!(answer.error_code, 0);
@@ -32,7 +31,7 @@ fn a_cluster_gets_the_users_that_are_given() {
     assert!(!said.contains("k-hush"), "the log contains the password");
     broker.stop();
 
-    // Whom the cluster knows keeps his password, and who is new in the settings gets in.
+    // An existing user keeps its password, and a newly configured user is added.
     let later = "SCRAM-SHA-256=[name=admin,password=other] SCRAM-SHA-256=[name=late,password=x]";
     let node = node.with(KEY, later);
     let mut broker = node.start();
@@ -48,7 +47,7 @@ fn a_cluster_gets_the_users_that_are_given() {
     assert!(said.contains("SCRAM-SHA-512=[name=") && !said.contains("k-hush"), "{said}");
 }
 
-/// Scripts make a user and log in with him at once, on whichever broker they reach.
+/// Scripts create a user and immediately authenticate as that user on any broker.
 #[test]
 fn a_new_user_is_known_to_all_brokers_when_his_maker_hears_of_him() {
     let cluster = Cluster::start(&[]);

@@ -1,4 +1,4 @@
-//! Transactions on a real Kafka, by its wire protocol.
+//! Writes a log with many kinds of transactions to a real Kafka.
 
 use protocol_codec::messages::list_offsets;
 use protocol_codec::records::BatchBuilder;
@@ -8,20 +8,20 @@ use tests::coordinator::{eventually, settled};
 use tests::topics::create_topic;
 use tests::transactions::{self, produce_request};
 
-/// Times that are asked for; every record has one of those between them.
+/// The timestamps to look up. They span the timestamps of all records.
 pub(super) const TIMES: [i64; 5] =
     [0, 1_000_000_000_000, 1_000_000_000_004, 1_000_000_000_030, i64::MAX];
 const FIRST_TIME: i64 = 1_000_000_000_000;
 const NONE: i16 = ErrorCode::None.code();
-/// Four of these fill a segment.
+/// Four records of this size fill a segment.
 const LARGE: usize = 300_000;
 
-/// How a client takes part in transactions.
+/// The transaction protocol version of a producer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Begin {
-    /// Adds partitions itself; one epoch for all transactions.
+    /// The producer adds partitions itself and keeps one epoch for all transactions.
     Classic,
-    /// The partition's leader adds them; an epoch for each transaction (KIP-890).
+    /// The leader adds partitions, and each transaction has its own epoch (KIP-890).
     Bumping,
 }
 
@@ -39,14 +39,14 @@ pub(super) struct Transactions {
     time: i64,
 }
 
-/// Appends a record that belongs to no transaction.
+/// Appends a non-transactional record.
 pub(super) fn plain(client: &mut Client, topic: &str) {
     let records = records(FIRST_TIME, &[5]);
     let answer = client.call(11, &produce_request(BatchBuilder::new(), (topic, &[0]), &records));
     assert_eq!(answer.responses[0].partition_responses[0].error_code, NONE);
 }
 
-/// Records of these sizes, not in the order of their times.
+/// Builds records of these sizes whose timestamps are out of order.
 fn records(time: i64, sizes: &[usize]) -> Vec<(i64, Vec<u8>)> {
     let first = sizes.iter().take(1).map(|size| (time + 2, vec![b'v'; *size]));
     first.chain(sizes.iter().skip(1).map(|size| (time, vec![b'v'; *size]))).collect()
@@ -66,7 +66,7 @@ impl Transactions {
         self.topic_id
     }
 
-    /// The log's end, once the partition is served.
+    /// Returns the log end offset, or `None` if the partition is not served yet.
     fn end(&mut self) -> Option<i64> {
         let answer = self.client.call(5, &super::list_offsets(-1, 0));
         let partition: &list_offsets::ListOffsetsPartitionResponse =
@@ -78,7 +78,7 @@ impl Transactions {
         Producer { begin, known: transactions::Producer::begin(&mut self.client, id) }
     }
 
-    /// Adds the partition, for those who do it themselves.
+    /// Adds the partition to the transaction if the protocol requires it.
     fn begin(&mut self, producer: &Producer) {
         if producer.begin == Begin::Classic {
             let add = || producer.known.add_partition(&mut self.client, 3, self.topic);
@@ -105,7 +105,7 @@ impl Transactions {
     }
 }
 
-/// Writes transactions of every fate over several segments.
+/// Writes committed, aborted and open transactions across several segments.
 pub(super) fn write(transactions: &mut Transactions) {
     let topic = transactions.topic;
     plain(&mut transactions.client, topic);
@@ -114,7 +114,7 @@ pub(super) fn write(transactions: &mut Transactions) {
     let mut three = transactions.producer("three", Begin::Classic);
     let mut four = transactions.producer("four", Begin::Bumping);
 
-    // Overlapping ones; the later one ends first.
+    // Two overlapping transactions, of which the later one ends first.
     transactions.begin(&one);
     transactions.write(&mut one, &[10, 20]);
     transactions.write(&mut two, &[LARGE, 10]);
@@ -122,7 +122,7 @@ pub(super) fn write(transactions: &mut Transactions) {
     transactions.write(&mut one, &[LARGE]);
     transactions.end_transaction(&mut two, false);
     transactions.end_transaction(&mut one, true);
-    // One that is aborted segments after it began.
+    // A transaction that is aborted several segments after it started.
     transactions.begin(&three);
     transactions.write(&mut three, &[LARGE]);
     for committed in [true, false, true, false] {
@@ -134,7 +134,7 @@ pub(super) fn write(transactions: &mut Transactions) {
     }
     transactions.end_transaction(&mut three, false);
     plain(&mut transactions.client, topic);
-    // One that stays open, with others behind it.
+    // A transaction that stays open, followed by others.
     transactions.write(&mut four, &[10, 10]);
     transactions.begin(&three);
     transactions.write(&mut three, &[LARGE]);

@@ -1,5 +1,5 @@
-//! What operators see of transactions, and do about them: who hangs, who waits for whom, how far groups are
-//! behind; and a topic that is deleted under an open one.
+//! Observing and fixing transactions as an operator: hanging transactions, blocked readers, consumer lag, and topic
+//! deletion during an open transaction.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -19,14 +19,13 @@ use tests::transactions::{Producer, TIMEOUT_MS};
 use super::request as fetch_request;
 use crate::against::wire;
 
-/// Long ago: what is open since then hangs.
+/// A past timestamp, so that a transaction with this record counts as late.
 const LONG_AGO: i64 = 1_700_000_000_000;
 
 fn append(client: &mut Client, producer: &mut Producer, topic: &str) {
     assert_eq!(producer.append(client, 9, topic, &[(LONG_AGO, b"value".to_vec())]), 0);
 }
 
-/// Up to where readers of what is committed get.
 fn last_stable_offset(client: &mut Client, topic: &str) -> i64 {
     let partition = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = list_offsets::ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
@@ -39,7 +38,7 @@ fn last_stable_offset(client: &mut Client, topic: &str) -> i64 {
     client.call(5, &request).topics[0].partitions[0].offset
 }
 
-/// What a group would go on from, if nothing may replace that any more.
+/// Returns a group's committed offset with `require_stable`, or the error code.
 fn stable_offset(client: &mut Client, group: &str, topic: &str) -> Result<i64, i16> {
     let topic =
         offset_fetch::OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] };
@@ -70,7 +69,7 @@ fn assert_lines(text: &str, lines: &[&str]) {
     }
 }
 
-/// Reads what is committed of both topics until log and metrics name whose transactions end that.
+/// Fetches both topics with `read_committed` until the log and the metrics name the blocking transactions.
 fn assert_said_for_whom_readers_wait(
     client: &mut Client,
     broker: &mut Barnabas,
@@ -114,7 +113,7 @@ fn assert_said_for_whom_readers_wait(
 #[test]
 fn who_hangs_and_who_waits_is_seen_and_ended() {
     let address = format!("127.0.0.1:{}", free_port());
-    // No client gets a transaction to hang where partitions ask their coordinators.
+    // With verification enabled, a client could not create a hanging transaction.
     let node = Node::new()
         .with("transaction.partition.verification.enable", "false")
         .with("barnabas.http.listeners", &format!("http://{address}"));
@@ -186,7 +185,7 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
     broker.stop();
 }
 
-/// A client never commits the offset after a marker.
+/// A client never commits the offset after a marker, so the lag must not count markers.
 #[test]
 fn who_has_read_all_is_not_behind_and_a_deleted_topic_holds_back_nobody() {
     let address = format!("127.0.0.1:{}", free_port());
@@ -222,7 +221,7 @@ fn who_has_read_all_is_not_behind_and_a_deleted_topic_holds_back_nobody() {
     broker.stop();
 }
 
-/// DescribeProducers, beside Kafka.
+/// Compares DescribeProducers with Kafka.
 #[test]
 fn producers_of_a_partition_before_and_after_the_end() {
     wire(|session| {
@@ -238,7 +237,7 @@ fn producers_of_a_partition_before_and_after_the_end() {
             append(&mut session.client, &mut producer, topic);
             let _ = session.ask(0, &describe);
             assert_eq!(producer.end(&mut session.client, 3, committed), 0);
-            // Kafka finishes a transaction after it has answered.
+            // Kafka completes the transaction after it has responded.
             let over = eventually(|| {
                 let answer = session.client.call(0, &describe);
                 let known = &answer.topics[0].partitions[0].active_producers;

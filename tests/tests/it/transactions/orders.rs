@@ -1,5 +1,5 @@
-//! Every order of calls, the wrong ones too: each state of a transactional id meets each call, by
-//! its producer, by one that was fenced, by one that cannot be yet, and by a stranger.
+//! Every call in every state of a transactional ID, compared with Kafka. Each is sent by the current producer, with an
+//! older epoch, with a newer epoch, with another producer ID and without one.
 
 use protocol_codec::ErrorCode;
 use tests::client::Client;
@@ -23,17 +23,17 @@ enum State {
 const STATES: [State; 5] =
     [State::Unknown, State::Empty, State::Ongoing, State::CompleteCommit, State::CompleteAbort];
 
-/// How the transactions of an id went so far.
+/// The transaction protocol version that the ID has used so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Way {
-    /// The producer adds partitions itself, and has one epoch for all transactions.
+    /// The producer adds partitions itself and keeps one epoch for all transactions.
     Classic,
-    /// Leaders add them, and each transaction has an epoch (KIP-890). The producer has asked for its
-    /// first one by the one before.
+    /// Leaders add partitions, and each transaction has its own epoch (KIP-890). The producer has bumped its epoch once
+    /// with InitProducerId.
     Bumping,
 }
 
-/// Who calls, beside the producer that has the id.
+/// The caller's producer ID and epoch, relative to the current producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Caller {
     Itself,
@@ -57,8 +57,7 @@ enum Call {
     Abort,
 }
 
-/// Each call in a version before and after its errors were told apart (KIP-588), and in the one with which
-/// each transaction has an epoch.
+/// Each call in versions before and after its errors were refined (KIP-588), and with transaction version 2.
 const CALLS: [(Call, i16); 17] = [
     (Call::Init, 3),
     (Call::Init, 5),
@@ -79,7 +78,7 @@ const CALLS: [(Call, i16); 17] = [
     (Call::Abort, 5),
 ];
 
-/// Brings a transactional id of its own into the state; returns its producer.
+/// Drives a new transactional ID to `state` and returns its producer.
 fn bring(client: &mut Client, transactional_id: &str, state: State, way: Way) -> Producer {
     if state == State::Unknown {
         wait_for_coordinator(client, OF_TRANSACTION, transactional_id);
@@ -87,7 +86,7 @@ fn bring(client: &mut Client, transactional_id: &str, state: State, way: Way) ->
     }
     let first = Producer::begin(client, transactional_id);
     let mut producer = match way {
-        // The second one has fenced the first.
+        // The second producer fences the first.
         Way::Classic => Producer::begin(client, transactional_id),
         Way::Bumping => first.init(client, 5).expect("the epoch is bumped"),
     };
@@ -119,7 +118,7 @@ fn caller(producer: &Producer, caller: Caller) -> Producer {
     Producer { id, epoch, ..producer.clone() }
 }
 
-/// The answer, in words that do not differ from run to run.
+/// Sends the call and describes its result in a deterministic form.
 fn call(
     client: &mut Client,
     known: &Producer,
@@ -155,7 +154,7 @@ fn relative(known: &Producer, id: i64, epoch: i16) -> String {
     if id == known.id { format!("epoch {epoch}") } else { format!("another, epoch {epoch}") }
 }
 
-/// What docs/COMPATIBILITY.md names, and what no client does.
+/// Returns whether the case is a difference listed in docs/COMPATIBILITY.md, or one that no client produces.
 fn is_different_on_purpose(
     (state, way): (State, Way),
     who: Caller,
@@ -166,13 +165,13 @@ fn is_different_on_purpose(
     match (what, who) {
         // Kafka aborts the open transaction even for a producer with the wrong epoch. Barnabas only fences it.
         (Call::Init, Caller::Older | Caller::Newer) => state == State::Ongoing,
-        // Kafka takes a transaction's records from nobody, as if they belonged to none.
+        // Kafka accepts transactional records without a producer ID as non-transactional.
         (Call::Produce, Caller::Nobody) => true,
-        // Kafka takes whoever has the epoch before this one for its producer that repeats itself.
+        // Kafka treats a request with the previous epoch as a retry by the current producer.
         (Call::Commit | Call::Abort, Caller::Older) if way == Way::Classic => {
             is_over && version == 5
         }
-        // Flink repeats a commit so after a restart, Kafka Streams commits what has timed out.
+        // Flink repeats such a commit after a restart, and Kafka Streams commits transactions that have timed out.
         (Call::Commit, Caller::Older) => match state {
             State::CompleteCommit => version < 5,
             State::CompleteAbort => version == 5,
@@ -195,7 +194,7 @@ fn ask(session: &mut Session, (state, way): (State, Way), who: Caller, what: Cal
     session.line(&format!("{transactional_id}: {answer}, then {state:?} {topics:?} of {producer}"));
 }
 
-/// Each state that lasts, and how it came to be. Nothing has happened in the first one.
+/// Returns each stable state with each protocol. `Unknown` has no history, so it appears only once.
 fn states() -> impl Iterator<Item = (State, Way)> {
     let classic = STATES.map(|state| (state, Way::Classic));
     let begun = STATES.into_iter().filter(|state| *state != State::Unknown);

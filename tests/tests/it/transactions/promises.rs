@@ -1,4 +1,4 @@
-//! What clients lean on in transactions, each on the wire as they speak it.
+//! The transaction guarantees that clients rely on, tested with the requests that those clients send.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -31,12 +31,12 @@ fn write(client: &mut Client, producer: &mut Producer) {
     assert_eq!(producer.append(client, 11, TOPIC, &[(0, b"v".to_vec())]), NONE);
 }
 
-/// The same in a version in which the partition's leader adds it.
+/// Appends one record in a version in which the leader adds the partition.
 fn write_at_once(client: &mut Client, producer: &mut Producer) {
     assert_eq!(producer.append(client, 12, TOPIC, &[(0, b"v".to_vec())]), NONE);
 }
 
-/// The end for readers of committed records, and how many bytes the first fetch from there on brings.
+/// Fetches from `offset` with `read_committed`. Returns the last stable offset and the size of the records.
 fn poll(client: &mut Client, offset: i64) -> (i64, usize) {
     let request = super::request(TOPIC, Uuid::ZERO, offset, 1, 1_000_000);
     let answer = client.call(12, &request);
@@ -46,7 +46,7 @@ fn poll(client: &mut Client, offset: i64) -> (i64, usize) {
     (partition.last_stable_offset, bytes.len())
 }
 
-/// Kafka has clients ask again while markers are written, and shows the records only afterwards.
+/// Kafka makes clients retry while markers are written, and exposes the records only afterwards.
 #[test]
 fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
     let node = Node::new();
@@ -54,7 +54,7 @@ fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
     let mut producer = Producer::begin(&mut client, "row");
     let mut end = 0;
     for number in 0..rounds(200, 1_000) {
-        // First as older clients do it, then with an epoch for each transaction (KIP-890).
+        // The first half uses the older protocol, and the second half one epoch per transaction (KIP-890).
         let version = if number < rounds(100, 500) { 4 } else { 5 };
         if version == 4 {
             write(&mut client, &mut producer);
@@ -71,9 +71,8 @@ fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
     broker.stop();
 }
 
-/// Flink looks for ids that nobody has used by their epoch 0, and commits what it finds in a
-/// checkpoint by the id and epoch there, as another process and perhaps again; by an older EndTxn than its
-/// producer would.
+/// Flink finds unused transactional IDs by their epoch 0. After a crash, another process commits the checkpointed
+/// producer ID and epoch, possibly twice, and with an older EndTxn version than the producer used.
 #[test]
 fn a_transaction_of_a_checkpoint_is_committed_by_another_process_after_a_crash() {
     let node = Node::new();
@@ -121,7 +120,7 @@ fn a_producer_that_asks_again_for_its_epoch_is_fenced_by_a_rival_only() {
     for version in [3, 5] {
         let mut producer = Producer::begin(&mut client, "again");
         write(&mut client, &mut producer);
-        // On two connections: the answer on the first is lost.
+        // Two connections simulate a lost response and a retry.
         let mut first = Client::connect(&broker.bootstrap());
         let lost =
             producer.init(&mut first, version).expect("the current producer can bump its epoch");
@@ -169,7 +168,7 @@ fn an_idle_transactional_id_expires() {
     broker.stop();
 }
 
-/// Offsets in an open transaction hold back whoever reads them next; its timeout frees them.
+/// Offsets in an open transaction block the next reader until the transaction times out.
 #[test]
 fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
     let node = Node::new().with(ABORT_GRACE_KEY, "100");

@@ -1,4 +1,4 @@
-//! A transaction whose partition has no leader cannot be finished. Nobody but its own producer notices.
+//! A transaction cannot complete while one of its partitions has no leader. Only its own producer is affected.
 
 use protocol_codec::messages::find_coordinator;
 use tests::client::Client;
@@ -14,7 +14,7 @@ const KILLED: i32 = 3;
 const TOPIC: &str = "reached";
 const TOPIC_LOST: &str = "unreachable";
 
-/// Begins two producers that have this coordinator.
+/// Initializes two producers whose coordinator is [`COORDINATOR`].
 fn begin_two(client: &mut Client) -> [Producer; 2] {
     wait_for_coordinator(client, OF_TRANSACTION, "id");
     let mut ids = (0..).map(|number| format!("id-{number}")).filter(|id| {
@@ -50,7 +50,7 @@ fn a_transaction_that_cannot_be_finished_delays_no_other() {
     wait_until("transactions end while the next one of another producer waits", || {
         std::thread::scope(|scope| {
             let next = scope.spawn(|| append(&mut waiting, &mut stuck, TOPIC));
-            // The first might be faster than the request that is to wait.
+            // Repeat, because the first transaction may finish before the blocked request arrives.
             for _ in 0..3 {
                 assert_eq!(settled(|| append(&mut leader, &mut healthy, TOPIC)), 0);
                 assert_eq!(healthy.end(&mut coordinator, 5, true), 0);

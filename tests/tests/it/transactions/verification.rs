@@ -1,4 +1,5 @@
-//! No batch opens a transaction that its coordinator does not know of, or that has ended (KIP-890).
+//! Transaction verification (KIP-890): a batch cannot open a transaction that its coordinator does not know or has
+//! ended.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
@@ -15,7 +16,7 @@ const TOPIC: &str = "verification";
 
 const ORDERED_TOPIC: &str = "verification-ordered";
 
-/// Of which a group commits offsets.
+/// The topic for which the group commits offsets.
 const READ_TOPIC: &str = "verification-read";
 
 const GROUP: &str = "verification";
@@ -31,7 +32,7 @@ fn record(by: &Producer, topic: &str, partition: i32, sequence: i32) -> produce:
     Producer { sequence, ..by.clone() }.records((topic, &[partition]), &records)
 }
 
-/// Appends a record and notes what is answered.
+/// Produces a record and records the response.
 fn send(session: &mut Session, what: &str, version: i16, request: &produce::Request) {
     let answer = eventually(|| {
         let mut answer = session.client.call(version, request);
@@ -59,7 +60,7 @@ fn add(session: &mut Session, producer: &Producer, topic: &str, partition: i32) 
 fn commit(session: &mut Session, producer: &mut Producer) {
     let code = settled(|| producer.end(&mut session.client, 4, true));
     session.note("EndTxn", &code);
-    // Kafka answers before it has written the markers.
+    // Kafka responds before it has written the markers.
     let _ = describe(&mut session.client, &producer.transactional_id);
 }
 
@@ -71,8 +72,8 @@ fn read(session: &mut Session, what: &str, producer: &Producer, version: i16, of
     session.note(&format!("{what}, TxnOffsetCommit {version}"), &code);
 }
 
-/// Five on their way, as Java's producer has them: the later ones need no coordinator, and wait all the same.
-/// So does a batch of no transaction behind the first one, of which nobody has to be asked.
+/// Five batches are in flight, as with the Java producer. Only the first needs verification, but the later ones,
+/// including a non-transactional batch, must wait for it.
 #[test]
 fn batches_keep_their_order_while_a_coordinator_is_asked() {
     wire(|session| {
@@ -99,7 +100,7 @@ fn batches_keep_their_order_while_a_coordinator_is_asked() {
     });
 }
 
-/// Otherwise nobody ends what it begins, and the group's next member waits for ever.
+/// Otherwise such a commit would never be completed, and the group's next member would wait forever.
 #[test]
 fn offsets_are_committed_only_in_a_transaction_that_goes_on() {
     wire(|session| {
@@ -130,7 +131,7 @@ fn offsets_are_committed_only_in_a_transaction_that_goes_on() {
     });
 }
 
-/// As older brokers did it: the transaction is open until somebody aborts it.
+/// As with older brokers, the transaction then stays open until an operator aborts it.
 #[test]
 fn nobody_is_asked_where_that_is_switched_off() {
     let key = "transaction.partition.verification.enable";

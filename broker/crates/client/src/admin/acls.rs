@@ -1,4 +1,4 @@
-//! Access control entries: which there are, new ones, and taking some back.
+//! Lists, creates and deletes ACLs.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, ClusterError, To, check};
 
-/// An entry in words.
+/// An ACL with names instead of protocol codes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Acl {
     pub principal: String,
-    /// Otherwise it forbids, whatever else allows.
+    /// `false` for a deny entry, which overrides any allow entry.
     #[serde(rename = "allow")]
     pub allows: bool,
     /// `Read`, `DescribeConfigs`, `All`.
@@ -24,7 +24,7 @@ pub struct Acl {
     /// `topic`, `group`, `transactional_id`, `cluster`.
     pub resource: String,
     pub name: String,
-    /// It speaks of all names that begin so.
+    /// Whether `name` is a prefix pattern.
     #[serde(rename = "prefixed")]
     pub is_prefixed: bool,
     pub host: String,
@@ -44,7 +44,7 @@ impl From<&AclBinding> for Acl {
     }
 }
 
-/// `DescribeConfigs`, as Kafka's tools write it.
+/// Returns an operation's name as Kafka's tools print it, such as `DescribeConfigs`.
 pub fn operation_name(code: i8) -> String {
     let pascal = |part: &str| {
         let (first, rest) = part.split_at(part.len().min(1));
@@ -53,7 +53,7 @@ pub fn operation_name(code: i8) -> String {
     word(OPERATIONS, code).split('_').map(pascal).collect()
 }
 
-/// A filter that means every entry.
+/// Returns a filter that matches every ACL.
 pub fn any() -> AclBindingFilter {
     AclBindingFilter {
         resource_type: ANY,
@@ -64,7 +64,7 @@ pub fn any() -> AclBindingFilter {
     }
 }
 
-/// A filter that means exactly this entry.
+/// Returns a filter that matches exactly `acl`.
 pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
     AclBindingFilter {
         resource_type: acl.resource_type,
@@ -77,7 +77,6 @@ pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
     }
 }
 
-/// What is asked for the entries that a filter means.
 fn request(filter: &AclBindingFilter) -> describe_acls::Request {
     let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
     describe_acls::Request {
@@ -91,7 +90,6 @@ fn request(filter: &AclBindingFilter) -> describe_acls::Request {
     }
 }
 
-/// What an answer says.
 fn read(answer: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterError> {
     check(answer.error_code, answer.error_message.as_deref())?;
     let acls = answer.resources.iter().flat_map(|resource| {
@@ -108,7 +106,10 @@ fn read(answer: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterErro
     Ok(acls.collect())
 }
 
-/// The entries that a filter means.
+/// Returns the ACLs that match `filter`.
+///
+/// # Errors
+/// The DescribeAcls request failed.
 pub async fn find(
     cluster: &Cluster,
     filter: &AclBindingFilter,
@@ -117,10 +118,10 @@ pub async fn find(
     cluster.persist(|| async { read(&cluster.ask(To::Any, &request).await?) }).await
 }
 
-/// Adds entries; those that are there stay.
+/// Creates ACLs. Existing ones are unchanged.
 ///
 /// # Errors
-/// The first that was refused. Others may have been added.
+/// The first rejection. Other ACLs may have been created.
 pub async fn add(cluster: &Cluster, acls: &[AclBinding]) -> Result<(), ClusterError> {
     let creation = |acl: &AclBinding| AclCreation {
         resource_type: acl.resource_type,
@@ -140,7 +141,10 @@ pub async fn add(cluster: &Cluster, acls: &[AclBinding]) -> Result<(), ClusterEr
     cluster.persist(ask).await
 }
 
-/// Takes back all entries that these filters mean.
+/// Deletes all ACLs that match any of `filters`.
+///
+/// # Errors
+/// The first rejection. Other ACLs may have been deleted.
 pub async fn remove(cluster: &Cluster, filters: &[AclBindingFilter]) -> Result<(), ClusterError> {
     let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
     let filter = |filter: &AclBindingFilter| DeleteAclsFilter {

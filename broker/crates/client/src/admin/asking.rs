@@ -1,4 +1,4 @@
-//! Whom to ask about which partitions.
+//! Groups partitions by leader or by topic, for building requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,7 +6,7 @@ use storage::TopicPartition;
 
 use crate::cluster::{Cluster, ClusterError};
 
-/// Partitions by the broker that leads them. Missing are those that nobody leads now, or that are not there.
+/// Groups partitions by leader ID. Offline and unknown partitions are omitted.
 pub(super) async fn by_leader(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -28,7 +28,7 @@ pub(super) async fn by_leader(
     Ok(found)
 }
 
-/// Partitions by topic, as most requests name them.
+/// Groups partition indexes by topic, as most requests expect them.
 pub(super) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, Vec<i32>> {

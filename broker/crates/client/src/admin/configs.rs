@@ -1,4 +1,4 @@
-//! Configs of topics, brokers, groups and whatever else has some.
+//! Describes and alters the configs of topics, brokers and groups.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,15 +14,15 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, ClusterError, To, check};
 
-/// More topics are asked for in several requests.
+/// The maximum number of topics in one DescribeConfigs request.
 const TOPICS_AT_ONCE: usize = 1_000;
 
-/// What has configs.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resource {
     Topic(String),
     Broker(i32),
-    /// What holds for every broker that does not say otherwise itself.
+    /// The cluster-wide default for brokers.
     AllBrokers,
     Group(String),
 }
@@ -31,7 +31,7 @@ pub enum Resource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Config {
     pub name: String,
-    /// None: it has no value, or one that is never shown.
+    /// `None` if the config is unset or sensitive.
     pub value: Option<String>,
     pub source: Source,
     #[serde(rename = "sensitive")]
@@ -40,32 +40,32 @@ pub struct Config {
     pub is_read_only: bool,
 }
 
-/// Where a value comes from.
+/// The origin of a config value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     Topic,
-    /// Set on this broker while it runs.
+    /// A dynamic per-broker config.
     Broker,
-    /// Set on all brokers while they run.
+    /// A dynamic cluster-wide default.
     AllBrokers,
-    /// From the broker's file, its variables or its command line.
+    /// A static config from the broker's file, environment or command line.
     File,
     Default,
     Group,
     Other,
 }
 
-/// What is done to a key.
+/// An operation of IncrementalAlterConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Set(String, String),
-    /// Back to what holds where nothing is set.
+    /// Reverts the key to its inherited or default value.
     Unset(String),
 }
 
 impl Resource {
-    /// Its type and name in Kafka's protocol.
+    /// Returns the resource type and name for the protocol.
     fn code(&self) -> (i8, StrBytes) {
         let (kind, name) = match self {
             Self::Topic(name) => (ConfigResourceType::Topic, name.as_str().into()),
@@ -76,7 +76,7 @@ impl Resource {
         (kind.code(), name)
     }
 
-    /// Only a broker itself knows what its file says.
+    /// Returns where to send config requests. Only a broker itself knows its static configs.
     fn knower(&self) -> To<'static> {
         match self {
             Self::Broker(id) => To::Broker(*id),
@@ -97,7 +97,7 @@ impl fmt::Display for Resource {
 }
 
 impl Source {
-    /// By its number in Kafka's protocol.
+    /// Converts the `config_source` code of the protocol.
     fn from_code(code: i8) -> Self {
         match code {
             1 => Self::Topic,
@@ -110,7 +110,7 @@ impl Source {
         }
     }
 
-    /// Whether somebody has set it on a resource like this one, and not on what it inherits from.
+    /// Returns whether the value is set on `resource` itself and not inherited.
     pub fn is_own(self, resource: &Resource) -> bool {
         match resource {
             Resource::Topic(_) => self == Self::Topic,
@@ -121,7 +121,10 @@ impl Source {
     }
 }
 
-/// All configs of a resource, by name.
+/// Returns all configs of a resource, sorted by name.
+///
+/// # Errors
+/// The DescribeConfigs request failed.
 pub async fn describe(cluster: &Cluster, resource: &Resource) -> Result<Vec<Config>, ClusterError> {
     let (resource_type, resource_name) = resource.code();
     let asked = DescribeConfigsResource { resource_type, resource_name, configuration_keys: None };
@@ -151,12 +154,15 @@ fn config(said: DescribeConfigsResourceResult) -> Config {
     }
 }
 
-/// The value of one config. `None`: it has none, or it is not for who asks.
+/// Returns the value of one config, or `None` if it is unset or cannot be read.
 pub async fn value(cluster: &Cluster, resource: &Resource, key: &str) -> Option<String> {
     describe(cluster, resource).await.ok()?.into_iter().find(|config| config.name == key)?.value
 }
 
-/// One config of many topics, by topic. Missing are those that are not there, or do not show it.
+/// Returns one config of many topics, by topic name. Unknown and unauthorized topics are omitted.
+///
+/// # Errors
+/// A DescribeConfigs request failed.
 pub async fn of_topics(
     cluster: &Cluster,
     topics: &[&str],
@@ -179,7 +185,10 @@ pub async fn of_topics(
     Ok(found)
 }
 
-/// Changes some configs of a resource, all of them or none.
+/// Changes configs of one resource atomically.
+///
+/// # Errors
+/// The request failed or the change was rejected.
 pub async fn alter(
     cluster: &Cluster,
     resource: &Resource,
@@ -198,10 +207,10 @@ pub async fn alter(
     cluster.persist(ask).await
 }
 
-/// Changes configs of several resources, none of which is a broker.
+/// Changes configs of several resources, none of which may be a single broker.
 ///
 /// # Errors
-/// The first that was refused. The others may be changed.
+/// The first rejection. Other resources may have been changed.
 pub async fn alter_each(
     cluster: &Cluster,
     changes: &[(Resource, Vec<Change>)],

@@ -1,5 +1,5 @@
-//! Whether what a share group gives up could be written to the topic that it names: brokers take any name, and say only
-//! in their log that records were lost.
+//! Checks that a topic can serve as the dead letter queue (DLQ) of a share group. Brokers accept any name and report
+//! lost records only in their log.
 
 use super::configs::{Config, Resource, describe, of_topics};
 use crate::cluster::{Cluster, ClusterError};
@@ -8,7 +8,10 @@ const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 
-/// Why no dead letter would come to this topic, and what would help. None: nothing is in their way.
+/// Returns why DLQ records cannot be written to `topic` and how to fix it, or `None` if they can.
+///
+/// # Errors
+/// The configs cannot be read.
 pub async fn obstacle(cluster: &Cluster, topic: &str) -> Result<Option<String>, ClusterError> {
     let Some(id) = cluster.brokers().first().copied() else { return Ok(None) };
     let of_broker = describe(cluster, &Resource::Broker(id)).await?;

@@ -1,4 +1,4 @@
-//! The log directories of brokers: how full they are, and which have failed.
+//! Describes the log directories of brokers: their free space and their health.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,14 @@ use serde::Serialize;
 
 use crate::cluster::Cluster;
 
+/// The state of one log directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Disk {
     pub directory: String,
-    /// None: a broker older than Kafka 3.3 does not tell.
+    /// `None` for brokers older than Kafka 3.3.
     pub total_bytes: Option<i64>,
     pub usable_bytes: Option<i64>,
-    /// It has failed, and nothing in it is served.
+    /// The directory has failed, and its replicas are offline.
     #[serde(rename = "offline")]
     pub is_offline: bool,
     /// The disk does not respond. The directory returns to service when it does.
@@ -22,8 +23,8 @@ pub struct Disk {
     pub is_hung: bool,
 }
 
-/// Those of these brokers. None where a broker does not answer or who asks may not see them, which is a right on the
-/// cluster.
+/// Returns the log directories by broker ID. A list is empty if the broker is unreachable or the user lacks Describe
+/// permission on the cluster.
 pub async fn of_brokers(
     cluster: &Cluster,
     brokers: impl IntoIterator<Item = i32>,

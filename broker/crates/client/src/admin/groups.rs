@@ -1,4 +1,4 @@
-//! Groups of all kinds that read: which there are, who is in them, and how far they have read.
+//! Lists and describes consumer, classic, share and streams groups.
 
 mod changes;
 mod lag;
@@ -18,25 +18,25 @@ use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 pub use self::changes::{commit, delete};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
 
-/// A group among others. Brokers older than Kafka 3.8 do not tell the type, those older than 2.6 not the state.
+/// A ListGroups entry. Brokers before Kafka 3.8 do not report the type, and those before 2.6 do not report the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupListing {
     pub group: String,
     #[serde(rename = "type")]
     pub kind: Option<String>,
     pub state: Option<String>,
-    /// What its members have in common: `consumer`, `connect`. Empty where offsets were committed without any.
+    /// The protocol type, such as `consumer` or `connect`. Empty if the group only stores offsets.
     pub protocol: String,
 }
 
 impl GroupListing {
-    /// Whether it has a lag. Other groups, such as Connect's workers, read no partitions, or not by offsets.
+    /// Returns whether the group can have lag. Other groups, such as Connect workers, do not track offsets.
     pub fn reads_partitions(&self) -> bool {
         matches!(&*self.protocol, "consumer" | "share" | "streams" | "")
     }
 }
 
-/// By which protocol a group is led. Each has requests of its own, which do not know the others.
+/// The group type. Each type has its own describe API, which does not see groups of other types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupKind {
@@ -46,36 +46,37 @@ pub enum GroupKind {
     Streams,
 }
 
-/// Who is in a group.
+/// A group's state, members and assignments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupDescription {
     pub group: String,
-    /// None: there is no such group.
+    /// `None` if the group does not exist.
     #[serde(rename = "type")]
     pub kind: Option<GroupKind>,
-    /// `Dead`: there is no such group, or it has just ended.
+    /// `Dead` if the group does not exist or was just deleted.
     pub state: String,
-    /// Who has distributed the partitions.
+    /// The name of the partition assignor.
     pub assignor: String,
     pub members: Vec<Member>,
 }
 
+/// A group member and its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Member {
     pub member: String,
-    /// `group.instance.id`, of static members.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
     pub client_id: String,
     pub host: String,
-    /// What it reads, by topic.
+    /// The assigned partitions, by topic.
     pub assigned: BTreeMap<String, Vec<i32>>,
 }
 
-/// The state of a group that is not there.
+/// The state reported for a group that does not exist.
 const DEAD: &str = "Dead";
 
 impl GroupDescription {
-    /// The members that read a partition: in a share group often several.
+    /// Returns the members assigned to a partition. A share group can have several.
     pub fn readers(&self, partition: &TopicPartition) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| {
             let assigned = member.assigned.get(&*partition.topic);
@@ -83,7 +84,7 @@ impl GroupDescription {
         })
     }
 
-    /// Everything that its members read.
+    /// Returns all partitions assigned to any member.
     pub fn assigned(&self) -> impl Iterator<Item = TopicPartition> {
         let topics = self.members.iter().flat_map(|member| &member.assigned);
         topics.flat_map(|(topic, numbers)| {
@@ -91,16 +92,16 @@ impl GroupDescription {
         })
     }
 
-    /// Whether there is such a group. Offsets may be committed to one that is not there yet.
+    /// Returns whether the group exists. Offsets can be committed for a group that does not exist yet.
     pub fn is_there(&self) -> bool {
         self.state != DEAD
     }
 }
 
-/// All groups that may be seen, by name.
+/// Lists all groups that the user may describe, sorted by name.
 ///
 /// # Errors
-/// A broker that does not answer: its groups would be missing.
+/// Fails if any broker does not respond, because its groups would be missing.
 pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> {
     let ask = || async {
         let request = list_groups::Request::default();
@@ -109,7 +110,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> 
         for answer in cluster.ask_each(requests).await.into_values() {
             let answer = answer?;
             check(answer.error_code, None)?;
-            // A group that has just moved may be listed by two.
+            // Two brokers may list a group whose coordinator has just moved.
             groups.extend(answer.groups.iter().map(|one| (one.group_id.to_string(), listing(one))));
         }
         Ok(groups.into_values().collect())
@@ -127,7 +128,10 @@ fn listing(said: &list_groups::ListedGroup) -> GroupListing {
     }
 }
 
-/// Who is in a group. One that is not there has nobody in it, which is no error.
+/// Describes a group of any type. An unknown group is returned as `Dead` with no members.
+///
+/// # Errors
+/// The coordinator is unreachable or rejects the request.
 pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription, ClusterError> {
     let mut described = cluster.persist(|| describe_consumer(cluster, group)).await;
     if is_other(&described) {
@@ -151,7 +155,7 @@ pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription
     described
 }
 
-/// Whether a group was asked for as one of a kind that it is not, or that the cluster does not have.
+/// Returns whether the describe call failed because the group has another type or the cluster lacks the API.
 fn is_other(described: &Result<GroupDescription, ClusterError>) -> bool {
     let Err(error) = described else { return false };
     let code = error.code();
@@ -160,10 +164,10 @@ fn is_other(described: &Result<GroupDescription, ClusterError>) -> bool {
     is_unknown || matches!(error, ClusterError::Unsupported { .. })
 }
 
-/// The same for who looks after groups of consumers alone.
+/// Like [`describe`], but for tools that only manage consumer and classic groups.
 ///
 /// # Errors
-/// It is of another kind.
+/// `GroupIdNotFound` if the group is a share or streams group.
 pub async fn describe_consumers(
     cluster: &Cluster,
     group: &str,
@@ -180,7 +184,7 @@ pub async fn describe_consumers(
     Err(ClusterError::Refused { code: ErrorCode::GroupIdNotFound, message: Some(message) })
 }
 
-/// A group whose coordinator assigns (KIP-848).
+/// Describes a group that uses the consumer protocol (KIP-848).
 async fn describe_consumer(
     cluster: &Cluster,
     group: &str,
@@ -208,7 +212,7 @@ async fn describe_consumer(
     })
 }
 
-/// A group one of whose members assigns.
+/// Describes a group that uses the classic protocol.
 async fn describe_classic(
     cluster: &Cluster,
     group: &str,
@@ -240,7 +244,7 @@ async fn describe_classic(
     })
 }
 
-/// Java writes an address with a slash before it.
+/// Strips the leading slash that Java puts before an address.
 fn host(said: &str) -> String {
     said.trim_start_matches('/').to_owned()
 }

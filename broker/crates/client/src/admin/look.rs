@@ -1,7 +1,7 @@
-//! A look into a topic: a page of records from somewhere on, or before somewhere, without any group.
+//! Browses a topic: reads one page of records forward or backward from given offsets, without a consumer group.
 //!
-//! What a look costs is bounded, whatever the topic holds: so many records, so many bytes read, and of large keys and
-//! values only the beginning is kept. Who searches goes on where a look has ended, for as long as he likes.
+//! The cost of a page is bounded in records and bytes read, and large keys and values are truncated. A search continues
+//! page by page for as long as the caller wants.
 
 mod merge;
 mod partition;
@@ -23,13 +23,13 @@ use crate::cluster::{Cluster, ClusterError};
 
 pub use self::partition::whole;
 
-/// More partitions are not looked into at once.
+/// The maximum number of partitions per page.
 const PARTITIONS_MAX: usize = 100;
 
-/// So many bytes are read at a time, all partitions together ...
+/// The read budget of a page, shared by all partitions.
 const LOOK_BYTES: usize = 16 << 20;
 
-/// ... but of each at least so many.
+/// The minimum read budget of each partition.
 const PARTITION_BYTES_MIN: usize = 1 << 20;
 
 /// The memory for the records of a page, all partitions together. Each partition may exceed its share by one record.
@@ -38,22 +38,23 @@ const KEPT_BYTES: usize = 8 << 20;
 /// The number of partitions that are fetched at the same time for one page.
 const CONCURRENT_PARTITIONS: usize = 8;
 
-/// Offsets of a partition that a search towards the start goes through at a time.
+/// The number of offsets per partition that a backward search scans for one page.
 const SEARCHED_BACK: i64 = 2_000;
 
-/// A key, value or header, or the beginning of one.
+/// A key, value or header value, possibly truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     pub beginning: Bytes,
-    /// Of the whole.
+    /// The size in bytes before truncation.
     pub size: usize,
 }
 
+/// A record prepared for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub partition: i32,
     pub offset: i64,
-    /// In milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
     pub key: Option<Part>,
     pub value: Option<Part>,
@@ -62,47 +63,50 @@ pub struct Record {
     pub note: Option<String>,
 }
 
-/// What somebody looks for.
+/// The filter and size limits for a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// So many records at most.
+    /// The maximum number of records.
     pub records: usize,
-    /// Only those that have this somewhere in key, value or headers.
+    /// Only records that contain this text in the key, value or headers match.
     pub text: String,
-    /// Of each key, value and header so many bytes are kept ...
+    /// The number of bytes kept of each key and value.
     pub part_bytes: usize,
-    /// ... and so many of what may have been written with a schema: it is read from the beginning to the end.
+    /// Schema-encoded data up to this size is kept whole, because a prefix cannot be decoded.
     pub schema_bytes: usize,
 }
 
-/// From where, and which way. The places are offsets by partition.
+/// The direction of a page and the offset in each partition where it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// The oldest records from these places on.
+    /// The oldest records at or after these offsets.
     On(BTreeMap<i32, i64>),
-    /// The youngest records before these places.
+    /// The newest records before these offsets.
     Back(BTreeMap<i32, i64>),
-    /// The youngest records behind these places; what lies between may be skipped.
+    /// The newest records at or after these offsets. Records in between may be skipped.
     Newest(BTreeMap<i32, i64>),
 }
 
-/// What was seen, the oldest record first.
+/// A page of records, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
     pub records: Vec<Record>,
-    /// Where the next page towards the start ends, and where the one towards the end begins.
+    /// `before` holds the offsets for the previous page, and `after` those for the next page.
     pub before: BTreeMap<i32, i64>,
     pub after: BTreeMap<i32, i64>,
-    /// Records that were looked at, and offsets that a look at the newest has left out.
+    /// The number of records scanned. `skipped` counts the offsets that [`Cursor::Newest`] jumped over.
     pub looked_at: usize,
     pub skipped: i64,
-    /// Partitions that nobody leads now. `before` and `after` have their places as they were.
+    /// Partitions without a leader. Their offsets in `before` and `after` are unchanged.
     pub unserved: Vec<i32>,
-    /// There is nothing more this way, at the moment.
+    /// There are currently no more records in this direction.
     pub is_last: bool,
 }
 
-/// Looks into the partitions of a topic for which there is a place.
+/// Reads a page from the partitions in the cursor.
+///
+/// # Errors
+/// The cursor has too many partitions or an unknown one, or a fetch fails.
 pub async fn page(
     cluster: &Cluster,
     topic: &str,
@@ -130,7 +134,7 @@ async fn page_once(
     let partitions: Vec<_> = places.keys().map(|one| TopicPartition::new(topic, *one)).collect();
     let (starts, ends, leaders) = tokio::try_join!(
         offsets::find(cluster, &partitions, At::Start),
-        // What an open transaction has written comes when it is committed: the next page has to begin before it.
+        // Records of an open transaction become visible on commit, so the next page must start before them.
         offsets::find(cluster, &partitions, At::CommittedEnd),
         by_leader(cluster, &partitions),
     )?;
@@ -146,7 +150,7 @@ async fn page_once(
         leaders.into_iter().flat_map(|(leader, led)| led.into_iter().map(move |one| (leader, one)))
     {
         let (Some(start), Some(end)) = (starts.get(&partition), ends.get(&partition)) else {
-            // It had none when it was asked for these, and has one by now.
+            // The partition had no leader during ListOffsets and has gained one since.
             return Err(not_led(&partition));
         };
         let there = Span { from: *start, to: *end };
@@ -183,10 +187,10 @@ async fn page_once(
     Ok(Page { skipped, unserved, ..page })
 }
 
-/// Those of these partitions that nobody leads now.
+/// Returns the partitions that have no leader.
 ///
 /// # Errors
-/// One of the others is not there at all.
+/// `UnknownTopicOrPartition` if a partition does not exist.
 async fn unserved(
     cluster: &Cluster,
     topic: &str,
@@ -208,7 +212,7 @@ async fn unserved(
     Ok(orphans.iter().map(|one| one.partition).collect())
 }
 
-/// Which offsets of a partition are looked at. `among` so many partitions the newest records are shared out.
+/// Returns the offset range to scan in a partition. The newest records are split evenly across all partitions.
 fn span(way: &Way, place: i64, there: Span, wanted: &Wanted, among: usize) -> Span {
     let records = i64::try_from(wanted.records).unwrap_or(i64::MAX);
     match way {

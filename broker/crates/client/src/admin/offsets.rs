@@ -1,4 +1,4 @@
-//! Where partitions begin and end, which offset a time stands for, and forgetting what comes before one.
+//! Resolves offsets with ListOffsets and deletes records with DeleteRecords.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +15,32 @@ use crate::list_offsets::list;
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// A place that every partition has.
+/// A symbolic offset that ListOffsets resolves for each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
-    /// The first record that is still there.
+    /// The log start offset.
     Start,
-    /// Behind the last one that consumers see.
+    /// The high watermark.
     End,
-    /// The same for those who see committed records only: before the first transaction that is open.
+    /// The last stable offset.
     CommittedEnd,
-    /// The first record that is as young as this, in milliseconds since 1970, or the end.
+    /// The first record at or after this time (milliseconds since the Unix epoch), or the end if there is none.
     Time(i64),
 }
 
-/// Where somebody wants to be in partitions.
+/// A target position in a partition, as given by the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     At(At),
     Offset(i64),
-    /// Records on from where one is, or back if it is negative.
+    /// A number of records relative to the current offset. Negative values move backward.
     Shift(i64),
 }
 
-/// The offsets of a place. Partitions that nobody leads now, or that are not there, are missing.
+/// Resolves `spec` for each partition. Leaderless and unknown partitions are omitted.
+///
+/// # Errors
+/// A Metadata or ListOffsets request fails.
 pub async fn find(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -53,7 +56,7 @@ pub async fn find(
     Ok(found)
 }
 
-/// One attempt. A time that no record is as young as has the offset -1.
+/// Makes one attempt. The offset is -1 if all records are older than the given time.
 pub(super) async fn find_now(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -72,11 +75,11 @@ pub(super) async fn find_now(
 }
 
 impl Position {
-    /// The offset that is meant in each partition. What was deleted begins at its start, and who goes on from where he
-    /// is gets no further than the end. `current` is where one is; partitions without that shift from their start.
+    /// Resolves this position in each partition, clamped to the partition's start and end offsets. A shift is relative
+    /// to `current`, or to the start offset if the partition is not in `current`.
     ///
     /// # Errors
-    /// An offset is none that there has been: whoever says it has mistyped it, or means another partition.
+    /// A partition has no leader, or an absolute offset is past the end, which is probably a mistake.
     pub async fn find(
         self,
         cluster: &Cluster,
@@ -117,7 +120,7 @@ impl Position {
     }
 }
 
-/// Why an offset is none of these partitions, which end here.
+/// Returns an error message if `offset` is past the end of any partition.
 fn beyond(offset: i64, ends: &Offsets) -> Option<String> {
     let (partition, end) = ends.iter().find(|(_, end)| **end < offset)?;
     Some(format!(
@@ -125,16 +128,16 @@ fn beyond(offset: i64, ends: &Offsets) -> Option<String> {
     ))
 }
 
-/// Nobody leads a partition, so it neither takes nor gives anything.
+/// Returns the error for a partition without a leader.
 pub(super) fn not_led(partition: &TopicPartition) -> ClusterError {
     let message = Some(format!("{partition}: the partition has no leader"));
     ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message }
 }
 
-/// Deletes all records before these offsets, and returns where the partitions begin now.
+/// Deletes all records before these offsets and returns the new log start offsets.
 ///
 /// # Errors
-/// The first partition where it failed. Others may have been trimmed; to do it again does no harm.
+/// The error of the first partition that failed. Others may have been trimmed. Retrying is safe.
 pub async fn trim(cluster: &Cluster, before: &Offsets) -> Result<Offsets, ClusterError> {
     cluster.persist(|| trim_once(cluster, before)).await
 }

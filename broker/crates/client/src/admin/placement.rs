@@ -1,6 +1,6 @@
-//! On which brokers partitions lie: what is there, moves that run, and who leads.
+//! Replica placement: current assignments, partition reassignments and leader elections.
 //!
-//! Where replicas ought to be is decided in `plan`, without asking anybody.
+//! The `plan` module computes target assignments without any I/O.
 
 mod plan;
 
@@ -24,38 +24,38 @@ use crate::cluster::{Cluster, ClusterError, To, check};
 
 pub use self::plan::{Broker, Goal, PlanError, lost_racks, plan};
 
-/// The replicas of partitions, the one first that is to lead.
+/// The replicas of each partition, preferred leader first.
 pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
 
-/// Where everything is.
+/// A snapshot of the cluster's replica assignments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// Those that serve.
+    /// The unfenced brokers.
     pub brokers: Vec<Broker>,
-    /// Of partitions that are being moved: where they are going.
+    /// For a partition that is being reassigned, these are the target replicas.
     pub replicas: Replicas,
-    /// Who leads. Partitions without a leader are missing.
+    /// The current leaders. Leaderless partitions are omitted.
     pub leaders: BTreeMap<TopicPartition, i32>,
     pub moves: BTreeMap<TopicPartition, Move>,
-    /// Topics that the cluster keeps for itself.
+    /// The names of the internal topics.
     pub internal: BTreeSet<String>,
 }
 
-/// A partition on its way to other brokers.
+/// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Move {
     pub topic: String,
     pub partition: i32,
-    /// Where it will be.
+    /// The target replicas.
     pub replicas: Vec<i32>,
-    /// Brokers that fetch it and do not have it yet.
+    /// The replicas being added, which are still catching up.
     pub adding: Vec<i32>,
-    /// Brokers that let go of it when these have it.
+    /// The replicas to remove once the added ones are in sync.
     pub removing: Vec<i32>,
 }
 
 impl Placement {
-    /// Who has a partition now, or may have it, whatever comes.
+    /// Returns the replicas that a partition had before its ongoing reassignment, if any.
     pub fn holders(&self, partition: &TopicPartition) -> Vec<i32> {
         let mut holders = self.replicas.get(partition).cloned().unwrap_or_default();
         if let Some(going) = self.moves.get(partition) {
@@ -66,6 +66,10 @@ impl Placement {
     }
 }
 
+/// Fetches the assignments, leaders and ongoing reassignments of all partitions.
+///
+/// # Errors
+/// A Metadata or ListPartitionReassignments request fails.
 pub async fn look(cluster: &Cluster) -> Result<Placement, ClusterError> {
     let moves = moves(cluster).await?;
     let said = cluster.persist(|| cluster.metadata(None)).await?;
@@ -95,6 +99,9 @@ pub async fn look(cluster: &Cluster) -> Result<Placement, ClusterError> {
 }
 
 /// Returns the fenced brokers, which a Metadata response omits. Kafka before 4.0 does not report them.
+///
+/// # Errors
+/// The DescribeCluster request fails.
 pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<Broker>, ClusterError> {
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
     let response = match cluster.persist(|| cluster.ask(To::Any, &request)).await {
@@ -112,7 +119,10 @@ pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<Broker>, ClusterErr
     Ok(fenced.collect())
 }
 
-/// The moves that run.
+/// Lists the ongoing reassignments.
+///
+/// # Errors
+/// The ListPartitionReassignments request fails.
 pub async fn moves(cluster: &Cluster) -> Result<BTreeMap<TopicPartition, Move>, ClusterError> {
     let request = list_partition_reassignments::Request { timeout_ms: TIMEOUT_MS, topics: None };
     let ask_one = async |to| {
@@ -120,7 +130,7 @@ pub async fn moves(cluster: &Cluster) -> Result<BTreeMap<TopicPartition, Move>, 
         check(answer.error_code, answer.error_message.as_deref())?;
         Ok(answer.topics)
     };
-    // Any broker tells it, but those that are older than Kafka 4: there it has to be the controller.
+    // Any broker can respond, except before Kafka 4, where the request must go to the controller.
     let ask = || async {
         match ask_one(To::Any).await {
             Err(ClusterError::Refused { code: ErrorCode::NotController, .. }) => {
@@ -133,7 +143,7 @@ pub async fn moves(cluster: &Cluster) -> Result<BTreeMap<TopicPartition, Move>, 
     for topic in cluster.persist(ask).await? {
         for one in topic.partitions {
             let partition = TopicPartition::new(&*topic.name, one.partition_index);
-            // The answer has all that hold it now.
+            // The response lists all current replicas, including those being removed.
             let mut replicas = one.replicas;
             replicas.retain(|id| !one.removing_replicas.contains(id));
             let going = Move {
@@ -149,7 +159,10 @@ pub async fn moves(cluster: &Cluster) -> Result<BTreeMap<TopicPartition, Move>, 
     Ok(moves)
 }
 
-/// Brokers without which these moves do not end, and which are away, or have lost the disk for it.
+/// Returns the brokers whose offline replicas block these reassignments.
+///
+/// # Errors
+/// The Metadata request fails.
 pub async fn missed(
     cluster: &Cluster,
     moves: &BTreeMap<TopicPartition, Move>,
@@ -165,10 +178,10 @@ pub async fn missed(
             let Some(going) = moves.get(&partition) else { continue };
             let is_in_sync = |id: &i32| one.isr_nodes.contains(id);
             let needed = if one.leader_id < 0 {
-                // There is nobody to copy from.
+                // There is no leader to replicate from.
                 &one.replica_nodes
             } else if !going.replicas.iter().any(is_in_sync) {
-                // One of them has to have it before the others let go.
+                // One target replica must be in sync before the old replicas are removed.
                 &going.replicas
             } else {
                 &going.adding
@@ -179,10 +192,10 @@ pub async fn missed(
     Ok(missed)
 }
 
-/// Has partitions move to these brokers, in the background. None ends a move: the partition stays where it was.
+/// Starts reassigning partitions to the given replicas. `None` cancels a partition's reassignment.
 ///
 /// # Errors
-/// The first partition where it was refused. The others may move.
+/// The error of the first rejected partition. The other reassignments may have started.
 pub async fn reassign(
     cluster: &Cluster,
     wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -204,7 +217,7 @@ pub async fn reassign(
         check(answer.error_code, answer.error_message.as_deref())?;
         for topic in answer.responses {
             for one in topic.partitions {
-                // It has ended by itself meanwhile.
+                // The reassignment completed before it could be cancelled.
                 if one.error_code == ErrorCode::NoReassignmentInProgress.code() {
                     continue;
                 }
@@ -218,16 +231,19 @@ pub async fn reassign(
     cluster.persist(ask).await
 }
 
-/// Whom to elect.
+/// The type of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// The first replica, which is to lead as long as it is in sync.
+    /// Elects the first replica, if it is in sync.
     Preferred = 0,
-    /// Any replica that is there, where none is that has all records.
+    /// Elects any live replica when no in-sync replica is available.
     Unclean = 1,
 }
 
-/// Elects leaders of these partitions, and says of each that has none as wanted now why.
+/// Runs a leader election and returns the result for each partition.
+///
+/// # Errors
+/// The ElectLeaders request as a whole fails.
 pub async fn elect(
     cluster: &Cluster,
     election: Election,
@@ -251,7 +267,7 @@ pub async fn elect(
     for topic in cluster.persist(ask).await? {
         for one in topic.partition_result {
             let partition = TopicPartition::new(&*topic.topic, one.partition_id);
-            // Somebody was quicker.
+            // The partition already has the desired leader.
             let is_done = one.error_code == ErrorCode::ElectionNotNeeded.code();
             let result =
                 if is_done { Ok(()) } else { check(one.error_code, one.error_message.as_deref()) };

@@ -1,4 +1,4 @@
-//! The controllers: who leads them, and how far the others are with the metadata.
+//! Describes the metadata quorum: its leader and the lag of each voter and observer.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_quorum::{self, ReplicaState};
@@ -6,46 +6,49 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, ClusterError, To, check};
 
+/// The state of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Quorum {
     /// The active controller.
     pub leader: Option<i32>,
     pub leader_epoch: i32,
-    /// Entries of the metadata that most voters have.
+    /// The end of the committed metadata log.
     pub high_watermark: i64,
-    /// The active controller's clock when it answered, in ms since 1970.
+    /// The active controller's clock at the time of the response, in ms since the Unix epoch.
     pub clock_ms: Option<i64>,
     pub voters: Vec<Member>,
     pub observers: Vec<Member>,
 }
 
+/// A voter or observer of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Member {
     pub id: i32,
-    /// Entries of the metadata that it does not have yet.
+    /// The number of committed metadata entries that this member lacks.
     pub behind: i64,
-    /// Since it was last heard of. None: never since there is this active controller.
+    /// The time since its last contact with the active controller, or `None` if there was none.
     pub silent_ms: Option<i64>,
 }
 
-/// A member that is silent for longer counts as gone. Each is heard of several times in this time.
+/// A member without contact for longer counts as offline. Healthy members respond several times in this period.
 const SILENT_MS_MAX: i64 = 1_000;
 
-/// A voter that lacks more of the metadata is no help in an election soon.
+/// A voter that lags by more entries is not ready for an election.
 const BEHIND_MAX: i64 = 100;
 
 impl Member {
+    /// Returns whether the member was recently in contact with the active controller.
     pub fn is_heard(&self) -> bool {
         self.silent_ms.is_some_and(|silent_ms| silent_ms <= SILENT_MS_MAX)
     }
 
-    /// Whether it has the metadata, but for what is on its way.
+    /// Returns whether the member has caught up, except for entries in flight.
     pub fn is_current(&self) -> bool {
         self.behind <= BEHIND_MAX
     }
 }
 
-/// What is asked for it.
+/// Builds the DescribeQuorum request for the metadata log.
 pub fn request() -> describe_quorum::Request {
     let partitions = vec![describe_quorum::RequestPartitionData { partition_index: 0 }];
     let topic_name = "__cluster_metadata".into();
@@ -53,17 +56,17 @@ pub fn request() -> describe_quorum::Request {
     describe_quorum::Request { topics }
 }
 
-/// What an answer says.
+/// Converts a DescribeQuorum response.
 ///
 /// # Errors
-/// It says no, or nothing.
+/// The response has an error code or no partition.
 pub fn read(mut said: describe_quorum::Response) -> Result<Quorum, ClusterError> {
     check(said.error_code, said.error_message.as_deref())?;
     let found = said.topics.pop().and_then(|mut topic| topic.partitions.pop());
     let silent = ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
     let found = found.ok_or(silent)?;
     check(found.error_code, found.error_message.as_deref())?;
-    // By the clock of the active controller, which has just heard of itself.
+    // The active controller reports the current time as its own last fetch time.
     let active = found.current_voters.iter().find(|voter| voter.replica_id == found.leader_id);
     let clock_ms = active.map(|active| active.last_fetch_timestamp).filter(|ms| *ms >= 0);
     let member = |one: &ReplicaState| Member {
@@ -82,7 +85,10 @@ pub fn read(mut said: describe_quorum::Response) -> Result<Quorum, ClusterError>
     })
 }
 
-/// Any broker may be asked: it passes the question on to the active controller.
+/// Describes the quorum through any broker, which forwards the request to the active controller.
+///
+/// # Errors
+/// The DescribeQuorum request fails.
 pub async fn describe(cluster: &Cluster) -> Result<Quorum, ClusterError> {
     cluster.persist(|| async { read(cluster.ask(To::Any, &request()).await?) }).await
 }

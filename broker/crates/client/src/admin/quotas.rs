@@ -1,4 +1,4 @@
-//! Quotas: how much users, clients and addresses may do.
+//! Describes and alters client quotas for users, client IDs and IP addresses.
 
 use std::collections::BTreeMap;
 
@@ -9,26 +9,31 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, ClusterError, To, check};
 
-/// Whom a quota is for: names by `user`, `client-id` and `ip`. None is everybody who has no quota of his own.
+/// A quota entity: a name for each of `user`, `client-id` and `ip` that applies. `None` is the default entity.
 pub type Entity = BTreeMap<String, Option<String>>;
 
+/// The quotas of one entity.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Quota {
     pub entity: Entity,
-    /// By Kafka's names: `producer_byte_rate`.
+    /// The values by Kafka's quota key, such as `producer_byte_rate`.
     pub values: BTreeMap<String, f64>,
 }
 
-/// Who is looked for among users, clients or addresses.
+/// A filter on one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
     Named(String),
-    /// Everybody who has no quota of his own.
+    /// The default entity, which applies where no specific quota is set.
     Default,
     Any,
 }
 
-/// The quotas of these, or all. `is_exact`: not those that are for somebody else besides, such as one client of a user.
+/// Returns the quotas that match the filters. `is_exact` excludes entities with additional components, such as one
+/// client ID of a user.
+///
+/// # Errors
+/// The DescribeClientQuotas request fails.
 pub async fn find(
     cluster: &Cluster,
     of: &[(&str, Match)],
@@ -63,7 +68,10 @@ pub async fn find(
     Ok(cluster.persist(ask).await?.into_iter().map(quota).collect())
 }
 
-/// Sets and, where there is no value, removes quotas of somebody.
+/// Sets quotas of an entity. A value of `None` removes the quota.
+///
+/// # Errors
+/// The AlterClientQuotas request fails.
 pub async fn alter(
     cluster: &Cluster,
     entity: &Entity,

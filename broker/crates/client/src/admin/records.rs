@@ -1,7 +1,6 @@
-//! A record as JSON: one object, on one line.
+//! Encodes and decodes records as single-line JSON objects.
 //!
-//! Whoever reads it again has the same record, byte for byte: what is no text is `{"base64": "..."}`, and nothing
-//! (`null`) is told from what is empty (`""`).
+//! The encoding is lossless: data that is not UTF-8 becomes `{"base64": "..."}`, and `null` is distinct from `""`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,15 +14,15 @@ use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 use crate::consumer::ConsumerRecord;
 use crate::registry::SchemaRef;
 
-/// A key or a value as it is shown.
+/// A key or value to write as JSON.
 #[derive(Clone, Copy, Debug)]
 pub enum Shown<'a> {
     AsItIs(Option<&'a [u8]>),
-    /// A schema has made this of it.
+    /// JSON that was decoded with a schema.
     Json(&'a str),
 }
 
-/// Appends a record of a topic, without the end of the line.
+/// Appends a record as JSON, without a trailing newline.
 pub fn write(
     out: &mut Vec<u8>,
     topic: &str,
@@ -34,8 +33,8 @@ pub fn write(
     out.push(b'}');
 }
 
-/// The same with the schemas of key and value, by which others can write the same bytes again. None: they are shown as
-/// they are.
+/// Like [`write()`], but adds the key and value schemas so that the record can be encoded again. A schema is `None` for
+/// raw data.
 pub fn write_with_schemas(
     out: &mut Vec<u8>,
     topic: &str,
@@ -44,7 +43,7 @@ pub fn write_with_schemas(
     (of_key, of_value): (Option<SchemaRef>, Option<SchemaRef>),
 ) {
     write_open(out, topic, record, shown);
-    // Neither names nor numbers can fail, nor can memory.
+    // Serializing strings and numbers to memory cannot fail.
     out.extend_from_slice(b",\"key_schema\":");
     let _ = serde_json::to_writer(&mut *out, &of_key);
     out.extend_from_slice(b",\"value_schema\":");
@@ -101,12 +100,12 @@ fn bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 fn text(out: &mut Vec<u8>, text: &str) {
-    // A string has no way to fail, nor has memory.
+    // Serializing a string to memory cannot fail.
     let _ = serde_json::to_writer(out, text);
 }
 
-/// A record as somebody wants it written. Fields that say where it was are taken and mean nothing, so that it may go
-/// elsewhere; any other name is a mistake, which must not cost a record its key.
+/// A record to produce, parsed from JSON. `topic` and `offset` are accepted and ignored, so that consumed records can
+/// be produced elsewhere. Other unknown fields are rejected, so that a typo cannot drop the key.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JsonRecord<'a> {
@@ -115,20 +114,21 @@ pub struct JsonRecord<'a> {
     #[serde(rename = "offset")]
     _offset: Option<i64>,
     pub partition: Option<i32>,
-    /// In ms.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: Option<i64>,
     #[serde(borrow, default)]
     pub key: Option<JsonBytes<'a>>,
-    /// Has to be there, even if it is null: a misspelled name must not delete what is under the key.
+    /// Required even if null, so that an omission cannot produce a tombstone.
     #[serde(borrow, deserialize_with = "Option::deserialize")]
     pub value: Option<JsonBytes<'a>>,
     #[serde(borrow, default)]
     pub headers: Vec<JsonHeader<'a>>,
-    /// Where they were written by a schema, key and value are no bytes, though they may look like them.
+    /// If a schema is set, the key or value is a JSON document to encode with it, not raw bytes.
     pub key_schema: Option<SchemaRef>,
     pub value_schema: Option<SchemaRef>,
 }
 
+/// A record header parsed from JSON.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JsonHeader<'a> {
@@ -138,18 +138,19 @@ pub struct JsonHeader<'a> {
     pub value: Option<JsonBytes<'a>>,
 }
 
-/// Bytes out of a JSON text.
+/// Bytes parsed from a JSON string or a `{"base64": "..."}` object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonBytes<'a>(pub Cow<'a, [u8]>);
 
 impl JsonRecord<'_> {
-    /// The headers as batches take them.
+    /// Returns the headers in the form that the batch builder takes.
     pub fn headers(&self) -> Vec<Header<'_>> {
         self.headers.iter().map(JsonHeader::as_header).collect()
     }
 }
 
 impl JsonHeader<'_> {
+    /// Borrows this header as a record header.
     pub fn as_header(&self) -> Header<'_> {
         Header { key: &self.key.0, value: self.value.as_ref().map(|value| &*value.0) }
     }

@@ -1,4 +1,4 @@
-//! Replicas that do not have all of their partition, and how much they have.
+//! Finds out-of-sync replicas and their sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,19 +10,19 @@ use storage::TopicPartition;
 use super::asking::by_topic;
 use crate::cluster::Cluster;
 
-/// A replica that is not in sync, on a broker that serves: it is catching up, or ought to be.
+/// An out-of-sync replica on an unfenced broker, which should be catching up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Lacking {
     pub topic: String,
     pub partition: i32,
     pub broker: i32,
-    /// On its disk. None: it does not answer, or who asks may not see it.
+    /// The replica's size. `None` if the broker did not respond or the user is not authorized.
     pub bytes: Option<i64>,
-    /// On the leader's.
+    /// The size of the leader's replica.
     pub leader_bytes: Option<i64>,
 }
 
-/// The replicas that are not in sync and ought to be: those that a reassignment is still adding are not there yet.
+/// Returns the replicas that are missing from the ISR, except those that a reassignment is still adding.
 pub fn missing<'a>(
     replicas: &'a [i32],
     in_sync: &'a [i32],
@@ -32,7 +32,7 @@ pub fn missing<'a>(
     replicas.iter().filter(is_missing).copied()
 }
 
-/// The first replicas, by partition, that are not in sync in this answer.
+/// Returns up to `limit` out-of-sync replicas from a Metadata response, sorted by partition.
 pub async fn lacking(cluster: &Cluster, said: &metadata::Response, most: usize) -> Vec<Lacking> {
     let serves = |id: &&i32| said.brokers.iter().any(|one| one.node_id == **id);
     let mut places = Vec::new();
@@ -60,7 +60,7 @@ pub async fn lacking(cluster: &Cluster, said: &metadata::Response, most: usize) 
     lacking.collect()
 }
 
-/// What brokers have of partitions, as far as they say it.
+/// Returns replica sizes by broker and partition. Brokers that fail to respond are omitted.
 async fn sizes(
     cluster: &Cluster,
     places: &[(TopicPartition, i32, i32)],

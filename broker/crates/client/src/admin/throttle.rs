@@ -1,6 +1,7 @@
-//! How fast partitions are copied while they move: Kafka's own configs, so its tools see these limits, and take them
-//! away, too (KIP-73). A broker has a rate, and topics name the replicas to which it applies; those in sync are never
-//! slowed.
+//! Throttles replication during reassignments (KIP-73).
+//!
+//! This uses Kafka's configs, so Kafka's tools can show and remove the throttles. Each broker has a rate, and each
+//! topic lists the replicas that it applies to. In-sync replicas are never throttled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +11,18 @@ use super::configs::{self, Change, Resource};
 use super::placement::{self, Placement, Replicas};
 use crate::cluster::{Cluster, ClusterError};
 
-/// For what a broker sends, and for what it takes.
+/// The broker config keys for the leader and follower rates.
 const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
-/// The replicas that are sent from, and those that are sent to.
+/// The topic config keys for the throttled source and destination replicas.
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// Lets no broker send or take more than so many bytes a second to bring partitions where `planned` has them.
+/// Throttles the brokers that take part in the planned reassignments to the given rate.
+///
+/// # Errors
+/// Altering a topic or broker config fails.
 pub async fn limit(
     cluster: &Cluster,
     now: &Placement,
@@ -39,7 +43,8 @@ pub async fn limit(
     Ok(())
 }
 
-/// What topics say, and the brokers that take part. Moves of these topics that run already count too.
+/// Returns the throttled replica lists of each topic and the brokers involved, including ongoing reassignments of the
+/// same topics.
 fn limits<'a>(
     now: &'a Placement,
     planned: &'a Replicas,
@@ -68,7 +73,10 @@ fn limits<'a>(
     (topics, brokers)
 }
 
-/// Those of these topics that name replicas which are slowed.
+/// Returns those of `topics` that have throttled replicas.
+///
+/// # Errors
+/// The DescribeConfigs request fails.
 pub async fn limited(cluster: &Cluster, topics: &[&str]) -> Result<Vec<String>, ClusterError> {
     let mut limited = BTreeSet::new();
     for key in REPLICAS {
@@ -79,7 +87,11 @@ pub async fn limited(cluster: &Cluster, topics: &[&str]) -> Result<Vec<String>, 
     Ok(limited.into_iter().collect())
 }
 
-/// Takes the limits of these topics away, and those of the brokers that serve, unless another topic moves under them.
+/// Removes the throttles of these topics. Also removes the rates of all unfenced brokers, unless another topic is still
+/// being reassigned.
+///
+/// # Errors
+/// Listing the reassignments, or describing or altering a config, fails.
 pub async fn lift(cluster: &Cluster, topics: &[&str]) -> Result<(), ClusterError> {
     let unset = |keys: [&str; 2]| keys.map(|key| Change::Unset(key.to_owned()));
     let limited = limited(cluster, topics).await?.into_iter();

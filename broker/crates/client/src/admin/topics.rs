@@ -1,4 +1,4 @@
-//! Topics: which there are, and what they are like.
+//! Lists and describes topics.
 
 mod changes;
 
@@ -18,45 +18,49 @@ use crate::cluster::{Cluster, ClusterError, check};
 
 pub use self::changes::{CreatedTopic, NewTopic, create, delete, set_partitions};
 
-/// A topic among others.
+/// A topic in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TopicListing {
     pub name: String,
     pub partitions: usize,
-    /// Of its first partition; a reassignment may give others another number.
+    /// The replication factor of partition 0. Other partitions can differ after a reassignment.
     pub replication_factor: usize,
     #[serde(rename = "internal")]
     pub is_internal: bool,
 }
 
-/// All about a topic.
+/// A topic's configs and partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TopicDescription {
     pub name: String,
-    /// Brokers older than Kafka 2.8 know none.
+    /// `None` for brokers before Kafka 2.8.
     pub id: Option<String>,
     #[serde(rename = "internal")]
     pub is_internal: bool,
-    /// What is set on the topic itself. None: who asks may not see it.
+    /// The topic's config overrides. `None` if the user is not authorized to see them.
     pub configs: Option<BTreeMap<String, Option<String>>>,
     pub partitions: Vec<PartitionDescription>,
 }
 
+/// A partition's replicas, offsets and size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PartitionDescription {
     pub partition: i32,
-    /// None: nobody leads it, so it is not served.
+    /// `None` if the partition is offline.
     pub leader: Option<i32>,
     pub replicas: Vec<i32>,
     pub in_sync: Vec<i32>,
-    /// None, as the end: it is not served.
+    /// Both offsets are `None` if the partition is offline.
     pub start_offset: Option<i64>,
     pub end_offset: Option<i64>,
-    /// At its leader. None: it is not served, or who asks may not see it.
+    /// The size on the leader. `None` if the partition is offline or the user is not authorized.
     pub size_bytes: Option<i64>,
 }
 
-/// All topics that may be seen, by name.
+/// Lists all topics that the user may describe, sorted by name.
+///
+/// # Errors
+/// The Metadata request fails.
 pub async fn list(cluster: &Cluster) -> Result<Vec<TopicListing>, ClusterError> {
     let answer = cluster.persist(|| cluster.metadata(None)).await?;
     let mut topics: Vec<TopicListing> = answer.topics.iter().filter_map(listing).collect();
@@ -74,10 +78,10 @@ fn listing(topic: &MetadataResponseTopic) -> Option<TopicListing> {
     })
 }
 
-/// These topics, in this order.
+/// Describes topics in the order given.
 ///
 /// # Errors
-/// One of them is not there, or may not be seen.
+/// A topic does not exist or the user is not authorized.
 pub async fn describe(
     cluster: &Cluster,
     names: &[&str],
@@ -117,10 +121,10 @@ pub async fn describe(
     Ok(described)
 }
 
-/// The partitions of these topics.
+/// Returns the partitions of these topics.
 ///
 /// # Errors
-/// One of them is not there, or may not be seen.
+/// A topic does not exist or the user is not authorized.
 pub async fn partitions(
     cluster: &Cluster,
     names: &[&str],
@@ -146,7 +150,7 @@ fn partitions_of(topics: &[MetadataResponseTopic]) -> Vec<TopicPartition> {
     partitions
 }
 
-/// What the cluster says of topics that are there. One that is missing may only be misspelt.
+/// Returns the metadata of topics that must exist. The error for an unknown topic suggests a similar name.
 async fn existing(
     cluster: &Cluster,
     names: &[&str],
@@ -158,10 +162,10 @@ async fn existing(
     Err(perhaps_misspelt(cluster, names, error).await?)
 }
 
-/// The error that one of these topics is not there, with the name that may have been meant.
+/// Adds a spelling suggestion to an unknown-topic error, if a similar topic exists.
 ///
 /// # Errors
-/// The cluster does not say which there are.
+/// Listing the topics fails.
 pub async fn perhaps_misspelt(
     cluster: &Cluster,
     names: &[&str],
@@ -180,10 +184,10 @@ pub async fn perhaps_misspelt(
     })
 }
 
-/// The topic with nearly the same name as one that is not there.
+/// Returns an existing topic whose name is close to `name`.
 ///
 /// # Errors
-/// The cluster does not say which there are.
+/// Listing the topics fails.
 pub async fn similar(cluster: &Cluster, name: &str) -> Result<Option<String>, ClusterError> {
     let all = list(cluster).await?;
     Ok(nearest(name, all.iter().map(|topic| topic.name.as_str())).map(str::to_owned))
@@ -205,7 +209,7 @@ async fn metadata(
     Ok(topics)
 }
 
-/// What is set on a topic itself. None: who asks may not see it.
+/// Returns a topic's config overrides, or `None` if the user is not authorized.
 async fn own_configs(
     cluster: &Cluster,
     name: &str,
@@ -221,8 +225,11 @@ async fn own_configs(
     }
 }
 
-/// How many bytes each partition takes at its leader. That is a right on the cluster, which most users do not
-/// have: then, and where a broker does not answer, sizes are missing.
+/// Returns the size in bytes of each partition on its leader. Sizes are omitted if the broker does not respond or the
+/// user lacks the required cluster permission, as most do.
+///
+/// # Errors
+/// The Metadata request fails.
 pub async fn sizes(
     cluster: &Cluster,
     partitions: &[TopicPartition],

@@ -1,6 +1,6 @@
-//! Transactions: which are open, whom they keep from reading, and ending them.
+//! Lists, describes and aborts transactions.
 //!
-//! A transaction hangs if a partition has one that no coordinator knows of any more: nothing ends it but an operator.
+//! A transaction is hanging if it is open in a partition but unknown to its coordinator. Only an operator can end it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use storage::TopicPartition;
 use super::asking::{by_leader, by_topic};
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 
-/// A transactional id among others.
+/// A transactional ID in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TransactionListing {
     pub transactional_id: String,
@@ -26,38 +26,39 @@ pub struct TransactionListing {
     pub producer_id: i64,
 }
 
+/// The coordinator's state for a transactional ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Transaction {
     pub transactional_id: String,
     pub state: String,
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// After so long it is aborted.
+    /// The coordinator aborts a transaction that is open for longer.
     pub timeout_ms: i32,
-    /// None: no transaction is open.
+    /// `None` if no transaction is open.
     pub started_ms: Option<i64>,
     pub partitions: BTreeMap<String, Vec<i32>>,
 }
 
-/// An open transaction as a partition knows it: readers of what is committed go no further than its first record.
+/// A transaction that is open in a partition. It blocks `read_committed` consumers at its first record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct OpenTransaction {
     pub topic: String,
     pub partition: i32,
     pub start_offset: i64,
-    /// When its producer last wrote there.
+    /// The time of the producer's last write to this partition.
     pub last_written_ms: Option<i64>,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
-    /// None: it hangs.
+    /// `None` if the transaction is hanging.
     pub transactional_id: Option<String>,
 }
 
-/// All transactional ids that may be seen, by name.
+/// Lists all transactional IDs that the user may describe, sorted by name.
 ///
 /// # Errors
-/// A broker that does not answer: its ids would be missing.
+/// Fails if any broker does not respond, because its IDs would be missing.
 pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterError> {
     let ask = || async {
         let request = list_transactions::Request { duration_filter: -1, ..Default::default() };
@@ -80,7 +81,10 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterE
     cluster.persist(ask).await
 }
 
-/// All about a transactional id.
+/// Describes a transactional ID.
+///
+/// # Errors
+/// The ID is unknown or the request fails.
 pub async fn describe(cluster: &Cluster, id: &str) -> Result<Transaction, ClusterError> {
     let request = describe_transactions::Request { transactional_ids: vec![id.into()] };
     let ask = || async {
@@ -106,10 +110,12 @@ pub async fn describe(cluster: &Cluster, id: &str) -> Result<Transaction, Cluste
     })
 }
 
-/// Ends the transaction of a transactional id, if one is open, and fences its producer: as if another one had begun
-/// under the same id.
+/// Aborts the open transaction of a transactional ID, if any, and fences its producer by sending InitProducerId.
+///
+/// # Errors
+/// The InitProducerId request fails.
 pub async fn abort(cluster: &Cluster, id: &str) -> Result<(), ClusterError> {
-    /// That of the one who would begin: nothing follows.
+    /// The value is irrelevant, because no transaction follows.
     const TIMEOUT_MS: i32 = 1;
     let request = init_producer_id::Request {
         transactional_id: Some(id.into()),
@@ -124,10 +130,10 @@ pub async fn abort(cluster: &Cluster, id: &str) -> Result<(), ClusterError> {
     cluster.persist(ask).await
 }
 
-/// The transactions that are open in these partitions.
+/// Returns the open transactions in these partitions.
 ///
 /// # Errors
-/// The first partition where it cannot be seen.
+/// The error of the first partition that cannot be described.
 pub async fn open(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -136,7 +142,7 @@ pub async fn open(
     if found.is_empty() {
         return Ok(found);
     }
-    // Asked after the partitions: who has begun since is none that hangs.
+    // Query the coordinators after the partitions, so that a new transaction is not mistaken for a hanging one.
     let mut of_producers = BTreeMap::new();
     let producers: BTreeSet<i64> = found.iter().map(|one| one.producer_id).collect();
     for listed in
@@ -152,7 +158,7 @@ pub async fn open(
         one.transactional_id = known.map(|known| known.transactional_id.clone());
     }
     if found.iter().any(|one| one.transactional_id.is_none()) {
-        // One that has ended meanwhile does not hang either.
+        // A transaction that has ended in the meantime is not hanging either.
         let still = cluster.persist(|| open_now(cluster, partitions)).await?;
         let place = |one: &OpenTransaction| {
             (one.topic.clone(), one.partition, one.producer_id, one.start_offset)
@@ -208,7 +214,10 @@ fn open_transaction(partition: &TopicPartition, producer: &ProducerState) -> Ope
     }
 }
 
-/// Has a partition forget the records of a transaction that hangs there.
+/// Aborts a hanging transaction by writing an abort marker to its partition.
+///
+/// # Errors
+/// The partition has no leader, or the leader rejects the marker.
 pub async fn abort_hanging(cluster: &Cluster, open: &OpenTransaction) -> Result<(), ClusterError> {
     let partition = TopicPartition::new(&*open.topic, open.partition);
     let topic = WritableTxnMarkerTopic {
@@ -220,7 +229,7 @@ pub async fn abort_hanging(cluster: &Cluster, open: &OpenTransaction) -> Result<
         producer_epoch: open.producer_epoch,
         transaction_result: false,
         topics: vec![topic],
-        // A partition that has no marker of the producer yet knows no coordinator.
+        // The epoch is -1 if the partition has no marker from this producer yet.
         coordinator_epoch: open.coordinator_epoch.max(0),
         ..Default::default()
     };

@@ -1,4 +1,4 @@
-//! Users who log in with a password that the cluster keeps (SCRAM).
+//! Manages SCRAM users.
 
 use std::num::NonZeroU32;
 
@@ -12,20 +12,24 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, ClusterError, To, check};
 
+/// A user with SCRAM credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct User {
     pub name: String,
     pub credentials: Vec<Credential>,
 }
 
-/// That he has a password for a mechanism; the password itself nobody knows.
+/// The parameters of a SCRAM credential. The password cannot be retrieved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Credential {
     pub mechanism: String,
     pub iterations: i32,
 }
 
-/// All users, or this one. Nobody: he has no password.
+/// Lists all users, or only the named one. The result is empty if that user has no credentials.
+///
+/// # Errors
+/// The DescribeUserScramCredentials request fails.
 pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, ClusterError> {
     let users = name.map(|name| vec![UserName { name: name.into() }]);
     let request = describe_user_scram_credentials::Request { users };
@@ -40,11 +44,11 @@ pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, Cl
             .to_owned(),
         iterations: one.iterations,
     };
-    // Who is asked for and is not there comes with an error of his own.
+    // An unknown user is returned with a per-user error code.
     let found = cluster.persist(ask).await?.into_iter().filter(|one| one.error_code == 0);
     let user = |one: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
         let mut credentials: Vec<_> = one.credential_infos.iter().map(credential).collect();
-        // Apache Kafka has them in any order.
+        // Apache Kafka returns the credentials in arbitrary order.
         credentials.sort_by(|one, other| one.mechanism.cmp(&other.mechanism));
         User { name: one.user.to_string(), credentials }
     };
@@ -53,7 +57,10 @@ pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, Cl
     Ok(users)
 }
 
-/// Gives a user a password for a mechanism. It is salted here: the cluster never sees it.
+/// Sets a user's password for a mechanism. The password is salted locally and never sent to the cluster.
+///
+/// # Errors
+/// The AlterUserScramCredentials request fails.
 pub async fn set_password(
     cluster: &Cluster,
     name: &str,
@@ -66,7 +73,7 @@ pub async fn set_password(
     let upsertion = ScramCredentialUpsertion {
         name: name.into(),
         mechanism: mechanism.code(),
-        // More than any cluster takes, if it does not fit.
+        // On overflow, send a value that every cluster rejects.
         iterations: i32::try_from(iterations.get()).unwrap_or(i32::MAX),
         salt: salt.into_bytes().into(),
         salted_password: salted_password.into(),
@@ -74,7 +81,10 @@ pub async fn set_password(
     alter(cluster, vec![upsertion], Vec::new()).await
 }
 
-/// Takes his password for a mechanism from a user.
+/// Deletes a user's credential for a mechanism.
+///
+/// # Errors
+/// The AlterUserScramCredentials request fails.
 pub async fn remove_password(
     cluster: &Cluster,
     name: &str,
@@ -84,7 +94,7 @@ pub async fn remove_password(
     alter(cluster, Vec::new(), vec![deletion]).await
 }
 
-/// One change at a time: Kafka lets a user be changed only once by a request.
+/// Sends one change, because Kafka allows only one per user in a request.
 async fn alter(
     cluster: &Cluster,
     upsertions: Vec<ScramCredentialUpsertion>,

@@ -1,4 +1,4 @@
-//! Asking several brokers at once: what a cluster knows is spread over them.
+//! Sends requests to several brokers concurrently.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use super::{Cluster, ClusterError, To};
 
 impl Cluster {
-    /// The answer of each broker, or why it has none, by the broker's id.
+    /// Sends each request to its broker and returns the results by broker ID.
     pub async fn ask_each<R>(
         &self,
         requests: Vec<(i32, R)>,

@@ -1,4 +1,4 @@
-//! Why a cluster has not done what it was asked.
+//! Errors of the cluster-level client.
 
 use std::fmt::Write as _;
 
@@ -9,24 +9,24 @@ use crate::ClientError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
-    /// None of the addresses to begin with, or none of the brokers, with the reason of each.
+    /// No bootstrap server or known broker is reachable. Holds the error for each address.
     #[error("no broker is reachable{}", reasons(.0))]
     NobodyAnswers(Vec<(Address, ClientError)>),
-    /// One broker, which alone could have answered.
+    /// A call to one specific broker failed.
     #[error(transparent)]
     Call(#[from] ClientError),
     #[error("broker {0} is offline or does not exist")]
     NoSuchBroker(i32),
-    /// The two have no version of it in common.
+    /// The client and the broker have no version of the API in common.
     #[error("the broker at {broker} does not support {api:?}")]
     Unsupported { api: ApiKey, broker: Address },
-    /// An answer that says no.
+    /// The response contains an error code.
     #[error("{}", .message.as_deref().unwrap_or(words(.code)))]
     Refused { code: ErrorCode, message: Option<String> },
 }
 
 impl ClusterError {
-    /// Kafka's code, if a broker has answered with one.
+    /// Returns the Kafka error code, if a broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -34,7 +34,7 @@ impl ClusterError {
         }
     }
 
-    /// The same, saying what it is about: brokers often do not.
+    /// Prefixes the message with the affected resource, which brokers often omit.
     #[must_use]
     pub fn about(self, subject: &impl std::fmt::Display) -> Self {
         match self {
@@ -46,8 +46,8 @@ impl ClusterError {
         }
     }
 
-    /// Whether the same may succeed a moment later. Somebody who asks for what does not exist wants to hear it
-    /// at once, though Kafka's clients wait for it.
+    /// Returns whether a retry may succeed. Unlike in Kafka's clients, an unknown topic is not retriable, so that the
+    /// user sees the error immediately.
     pub fn is_passing(&self) -> bool {
         match self {
             Self::Refused { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
@@ -58,41 +58,43 @@ impl ClusterError {
         }
     }
 
-    /// The same for somebody who has worked with a topic already: a broker that has just started may not know it yet.
+    /// Like [`Self::is_transient`], but also true for an unknown topic. Use it for a topic that existed earlier,
+    /// because a restarted broker may have stale metadata.
     pub fn may_pass_later(&self) -> bool {
         self.is_of_unknown_topic() || self.is_for_a_moment()
     }
 
-    /// The same for somebody who has been answered before: all brokers may be gone for a moment.
+    /// Like [`Self::is_retriable`], but also true if brokers are unreachable. Use it once the cluster has responded
+    /// before.
     pub fn is_for_a_moment(&self) -> bool {
         let is_away = matches!(self, Self::NobodyAnswers(_) | Self::NoSuchBroker(_));
         is_away || self.is_passing()
     }
 
-    /// Whether somebody has answered that there is no such topic, by its name or its id.
+    /// Returns whether a broker reported an unknown topic name or ID.
     pub fn is_of_unknown_topic(&self) -> bool {
         let code = self.code();
         matches!(code, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId))
     }
 }
 
-/// What an error code in an answer means for who has asked.
+/// Converts the error code and message of a response to a `Result`.
 ///
 /// # Errors
-/// Every code but 0.
+/// `Refused` for every code except 0.
 pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
     let known = ErrorCode::from_code(code);
     if known == Some(ErrorCode::None) {
         return Ok(());
     }
     let unknown = || format!("error code {code}, which is unknown to this client");
-    // Some brokers say nothing in so many words.
+    // Some brokers send an empty message instead of null.
     let message = message.filter(|message| !message.is_empty()).map(str::to_owned);
     let message = message.or_else(|| known.is_none().then(unknown));
     Err(ClusterError::Refused { code: known.unwrap_or(ErrorCode::UnknownServerError), message })
 }
 
-/// What a code says that comes without a message, for those that people meet.
+/// Returns a message for common error codes that arrive without one.
 fn words(code: &ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownTopicOrPartition => "the topic or partition does not exist",

@@ -1,4 +1,4 @@
-//! What a client has heard of a cluster: who is there, and who coordinates what.
+//! The client's cache of broker addresses, the controller and coordinators.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +7,7 @@ use protocol_codec::messages::metadata;
 
 use super::Coordinated;
 
-/// Whoever visits the page names groups as he likes. Those who are forgotten are asked about again.
+/// Bounds the coordinator cache, because console users can look up arbitrary group IDs.
 const COORDINATORS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Known {
 impl Known {
     pub(super) fn learn(&mut self, said: &metadata::Response) {
         let address = |host: &str, port: i32| {
-            // No address has another port; whoever says so cannot be reached.
+            // An out-of-range port becomes 0, which makes the broker unreachable.
             Address::new(host, u16::try_from(port).unwrap_or_default())
         };
         let nodes = said.brokers.iter();

@@ -1,4 +1,4 @@
-//! A cluster of one node, asked in every way.
+//! Tests of request routing against a single-node cluster.
 
 use broker_server::run::testing::TestNode;
 use protocol_codec::ErrorCode;
@@ -14,7 +14,7 @@ fn seed(of: std::net::SocketAddr) -> Seed {
 #[tokio::test(flavor = "multi_thread")]
 async fn everybody_can_be_asked_who_is_needed() {
     let node = TestNode::start(&[]).await;
-    // Nobody listens at the first.
+    // The first address has no listener.
     let seeds = [seed("127.0.0.1:1".parse().unwrap()), seed(node.address())];
     let cluster =
         Cluster::connect(&seeds, Route::Advertised, ClientConfig::default()).await.unwrap();

@@ -1,5 +1,4 @@
-//! How this node logs in at a peer whose listener has SASL: before any other request, and again before what it has
-//! shown is no longer valid there.
+//! Client-side SASL authentication, before the first request and again before the session expires (KIP-368).
 
 use std::time::Duration;
 
@@ -16,11 +15,11 @@ use protocol_codec::messages::{Request, sasl_authenticate, sasl_handshake};
 use super::{Connection, End};
 use crate::{decode, encode};
 
-/// The versions that every broker with SASL has had since Kafka 2.2.
+/// All brokers since Kafka 2.2 support these versions.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
 
-/// Why a peer does not let this node in.
+/// A SASL authentication failure.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoginError {
     #[error(transparent)]
@@ -31,7 +30,7 @@ pub(super) enum LoginError {
     Stranger(String),
 }
 
-/// Logs in on a connection that has no request under way. Returns for how long that holds, if not for ever.
+/// Authenticates on an idle connection. Returns the session lifetime, or `None` if it is unlimited.
 pub(super) async fn log_in(
     connection: &mut Connection,
     identity: &SaslIdentity,
@@ -73,7 +72,7 @@ impl Peer<'_> {
         )))
     }
 
-    /// SCRAM: the peer proves to know this node too.
+    /// Runs SCRAM, which also authenticates the server.
     async fn prove(&mut self, mechanism: ScramMechanism) -> Result<i64, LoginError> {
         let SaslIdentity { user, password, .. } = self.identity;
         let client = ScramClient::new(mechanism, user, password, &salt::random());
@@ -87,7 +86,8 @@ impl Peer<'_> {
         Ok(answer.session_lifetime_ms)
     }
 
-    /// OAUTHBEARER (RFC 7628): a refusal comes as JSON, and is one only when it was acknowledged.
+    /// Runs OAUTHBEARER (RFC 7628). The server sends a JSON error first and fails only after the client acknowledges
+    /// it.
     async fn show_token(&mut self) -> Result<i64, LoginError> {
         const ACKNOWLEDGED: u8 = 1;
         let message = format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", self.identity.password);

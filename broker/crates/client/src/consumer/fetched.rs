@@ -1,4 +1,4 @@
-//! Records as they came from a leader, without those that their reader should not see.
+//! Fetched records, without control batches and aborted transactions.
 //!
 //! Batches stay compressed until they are read, and only one record is decompressed at a time.
 
@@ -16,13 +16,13 @@ use protocol_codec::wire::Records;
 
 use crate::list_offsets::Isolation;
 
-/// Records of one partition, in order.
+/// The fetched records of one partition, in offset order.
 #[derive(Clone, Debug)]
 pub struct Fetched {
     pub partition: i32,
-    /// Where reading goes on.
+    /// The next offset to fetch.
     pub next_offset: i64,
-    /// Offsets that were to be read and have been deleted since, before these records.
+    /// The number of requested offsets before these records that were already deleted.
     pub deleted: u64,
     batches: Vec<Batch>,
     from: i64,
@@ -46,7 +46,7 @@ pub struct RecordReader<'a> {
     finished_bytes: usize,
 }
 
-/// A record, in the memory of what was fetched.
+/// A record that borrows from the fetched data.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerRecord<'a> {
     pub partition: i32,
@@ -57,7 +57,7 @@ pub struct ConsumerRecord<'a> {
     pub headers: Headers<'a>,
 }
 
-/// Why records cannot be read.
+/// An error in decoding fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnreadableRecords {
     #[error(transparent)]
@@ -72,6 +72,9 @@ pub enum UnreadableRecords {
 
 impl Fetched {
     /// Selects the batches of a fetch response that the consumer should see, and verifies their checksums.
+    ///
+    /// # Errors
+    /// A batch is malformed or has a wrong checksum.
     pub fn read(
         said: PartitionData,
         (from, until): (i64, Option<i64>),
@@ -85,7 +88,7 @@ impl Fetched {
         let aborted = said.aborted_transactions.unwrap_or_default();
         let mut aborted: Vec<(i64, i64)> =
             aborted.iter().map(|one| (one.first_offset, one.producer_id)).collect();
-        // The next one last.
+        // Descending order, so that `pop` returns the earliest transaction.
         aborted.sort_unstable_by(|one, other| other.cmp(one));
         let mut ends_in_vain = HashSet::new();
         let mut this = Self::deleted(partition, from, from);
@@ -93,7 +96,7 @@ impl Fetched {
         for batch in split_batches(bytes) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // The answer was full.
+                // The response was cut off at the fetch size limit.
                 Err(SplitError::Torn { .. }) => break,
                 Err(corrupt) => return Err(corrupt.into()),
             };
@@ -105,7 +108,7 @@ impl Fetched {
             }
             let is_control = header.attributes.is_control();
             if is_control {
-                // It ends the transaction; the producer's next one may be committed.
+                // The marker ends the transaction. The producer's next one may commit.
                 ends_in_vain.remove(&header.producer_id);
             }
             let is_aborted = isolation == Isolation::ReadCommitted
@@ -120,14 +123,14 @@ impl Fetched {
         Ok(this)
     }
 
-    /// No records, but the news that those up to `start` are gone.
+    /// Creates a result without records, which reports that the offsets from `from` to `start` were deleted.
     pub(super) fn deleted(partition: i32, from: i64, start: i64) -> Self {
         let deleted = start.abs_diff(from);
         let (batches, until) = (Vec::new(), None);
         Self { partition, next_offset: start, deleted, batches, from: start, until }
     }
 
-    /// Whether there is nothing to be told.
+    /// Returns whether there are no batches and no deleted offsets to report.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty() && self.deleted == 0
     }

@@ -1,8 +1,7 @@
-//! A member of a consumer group that reads one topic: the group's partitions are shared among its members, whatever
-//! clients they are, and what was read is remembered.
+//! Consumer group membership for one topic: rebalances, heartbeats and committed offsets.
 //!
-//! It speaks the classic protocol, and the assignment `range` that Kafka's clients have by default too. Who leads the
-//! group has the partitions shared anew when a topic has got more of them.
+//! It uses the classic protocol and the `range` assignor, which Kafka's clients also enable by default, so it can share
+//! a group with them. The group leader triggers a rebalance when a topic gains partitions.
 
 mod range;
 
@@ -33,29 +32,28 @@ use crate::ClientError;
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 use crate::topic::Topic;
 
-/// Who is silent for this long is no member any more, and others read his partitions.
+/// The session timeout (`session.timeout.ms`).
 const SESSION_TIME: Duration = Duration::from_secs(10);
 
-/// How often a member says that it is there.
 const HEARTBEAT_PAUSE: Duration = Duration::from_secs(3);
 
-/// How long a member may take to finish what it has, when partitions are shared anew: as long as with Kafka's clients
-/// (`max.poll.interval.ms`).
+/// The time that a member has to rejoin during a rebalance. Equals Kafka's default `max.poll.interval.ms`.
 const REBALANCE_TIME: Duration = Duration::from_secs(300);
 
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "range";
 
-/// Every cluster reads it, and it has all that is needed.
+/// Version 0 has all required fields and is supported everywhere.
 const SUBSCRIPTION_VERSION: i16 = 0;
 
-/// The last versions that name one group, one member and a topic by its name.
+/// The last versions that take a single group, a single member and topic names, respectively.
 const OFFSET_FETCH_VERSION: i16 = 7;
 const LEAVE_GROUP_VERSION: i16 = 2;
 const OFFSET_COMMIT_VERSION_OF_NAMES: i16 = 9;
 
-/// A member. Two of them cannot share a [`Cluster`]: while one waits for the others, its connection does too. It leaves
-/// the group when it says so, or some time after it is dropped.
+/// A consumer group member. It leaves the group on [`Self::leave`], or one session timeout after it is dropped.
+///
+/// Two members cannot share a [`Cluster`], because a pending JoinGroup blocks the connection.
 #[derive(Debug)]
 pub struct Member {
     cluster: Cluster,
@@ -64,24 +62,24 @@ pub struct Member {
     id: StrBytes,
     generation: i32,
     partitions: Vec<i32>,
-    /// Whether the generation is over.
+    /// Whether the current generation has ended.
     is_over: watch::Receiver<bool>,
     heartbeat: JoinHandle<()>,
 }
 
 impl Member {
-    /// Joins, and waits for its share.
+    /// Joins the group and waits for an assignment.
     ///
     /// # Errors
-    /// The group does not take it.
+    /// The coordinator is unreachable or rejects the member.
     pub async fn join(cluster: &Cluster, group: &str, topic: &str) -> Result<Self, ClusterError> {
         Self::enter(cluster.clone(), group.into(), topic.into(), StrBytes::default()).await
     }
 
-    /// Takes part in the next generation, after [`Self::over`]. Until then this one is kept: it is still a member.
+    /// Joins the next generation after [`Self::wait_for_rebalance`]. `self` keeps sending heartbeats meanwhile.
     ///
     /// # Errors
-    /// As [`Self::join`].
+    /// See [`Self::join`].
     pub async fn rejoin(&self) -> Result<Self, ClusterError> {
         let cluster = self.cluster.clone();
         Self::enter(cluster, self.group.clone(), self.topic.clone(), self.id.clone()).await
@@ -121,28 +119,28 @@ impl Member {
                     });
                 }
                 Ok(Entered::Again(member)) => id = member,
-                // The others take longer to finish what they have than one request may.
+                // Other members may take longer to rejoin than the request timeout.
                 Err(ClusterError::Call(ClientError::Disconnected { .. })) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// What this member reads.
+    /// Returns the assigned partitions.
     pub fn partitions(&self) -> &[i32] {
         &self.partitions
     }
 
-    /// Waits until the partitions are being shared anew. What was read should be committed then.
+    /// Waits until a rebalance starts. The caller should then commit its offsets.
     pub async fn over(&self) {
-        // The task that says it ends only after it has.
+        // The heartbeat task sets the flag before it exits.
         let _ = self.is_over.clone().wait_for(|is_over| *is_over).await;
     }
 
-    /// Where the group has got to in these partitions, where it has ever been.
+    /// Returns the committed offsets of the assigned partitions that have one.
     ///
     /// # Errors
-    /// Nobody says.
+    /// The OffsetFetch request failed.
     pub async fn committed(&self) -> Result<BTreeMap<i32, i64>, ClusterError> {
         let topic = OffsetFetchRequestTopic {
             name: self.topic.clone(),
@@ -169,10 +167,10 @@ impl Member {
         self.cluster.persist(ask).await
     }
 
-    /// Remembers where the group goes on in this very topic, not in a later one of the same name.
+    /// Commits offsets by topic ID where possible, so that they never apply to a recreated topic.
     ///
     /// # Errors
-    /// Somebody else reads these partitions by now, or nobody answers.
+    /// The member was fenced by a rebalance, or the coordinator is unreachable.
     pub async fn commit(
         &self,
         topic: &Topic,
@@ -209,10 +207,10 @@ impl Member {
         self.cluster.persist(ask).await
     }
 
-    /// Goes, so that others take over at once.
+    /// Leaves the group, which reassigns the partitions immediately.
     ///
     /// # Errors
-    /// Nobody has heard it; the group will notice by itself.
+    /// The LeaveGroup request failed. The member is then removed after the session timeout.
     pub async fn leave(self) -> Result<(), ClusterError> {
         let request = leave_group::Request {
             group_id: StrBytes::from(&*self.group),
@@ -233,16 +231,16 @@ impl Drop for Member {
 
 type PartitionCounts = BTreeMap<StrBytes, usize>;
 
-/// What comes of the attempt to take part in a generation.
+/// The outcome of one JoinGroup and SyncGroup round.
 enum Entered {
     Share {
         member: StrBytes,
         generation: i32,
         partitions: Vec<i32>,
-        /// How many partitions each topic had when this member shared them out, if it did.
+        /// The partition counts that the assignment was based on. Empty unless this member is the leader.
         shared_out: PartitionCounts,
     },
-    /// The group wants to be asked again, by a member with this id.
+    /// The member must join again with this member ID.
     Again(StrBytes),
 }
 
@@ -304,8 +302,7 @@ async fn share(
     Ok(Entered::Share { member, generation: joined.generation_id, partitions, shared_out })
 }
 
-/// Shares out all topics that members read, as the one whom the group has made its leader. Returns too how many
-/// partitions they have.
+/// Computes the assignment as the group leader. Also returns the partition count of each subscribed topic.
 async fn assign_all(
     cluster: &Cluster,
     members: Vec<JoinGroupResponseMember>,
@@ -335,10 +332,10 @@ async fn assign_all(
     Ok((assignments, partitions))
 }
 
-/// A topic that is not there yet, or not for this member, has none to share out, as with Kafka's clients.
+/// Returns the partition count of a topic. As in Kafka's clients, it is 0 for an unknown or unauthorized topic.
 ///
 /// # Errors
-/// Nobody says: to take that for none would have the whole group read nothing.
+/// The metadata is unavailable. Treating that as 0 would leave the whole group without partitions.
 async fn partition_count(cluster: &Cluster, topic: &str) -> Result<usize, ClusterError> {
     match cluster.persist(|| Topic::find(cluster, topic)).await {
         Ok(topic) => Ok(topic.leaders.len()),
@@ -348,7 +345,7 @@ async fn partition_count(cluster: &Cluster, topic: &str) -> Result<usize, Cluste
     }
 }
 
-/// Ends the generation when a topic has more partitions than its leader has shared out.
+/// Triggers a rebalance when a topic has more partitions than the leader assigned.
 async fn notice_new_partitions(
     cluster: Cluster,
     shared_out: PartitionCounts,
@@ -357,7 +354,7 @@ async fn notice_new_partitions(
     while !shared_out.is_empty() {
         sleep(cluster.metadata_age_max()).await;
         for (topic, count) in &shared_out {
-            // Who does not answer now is asked again.
+            // A failed lookup is repeated in the next round.
             if partition_count(&cluster, topic).await.is_ok_and(|now| now > *count) {
                 over.send_replace(true);
                 return;
@@ -366,8 +363,8 @@ async fn notice_new_partitions(
     }
 }
 
-/// Says that a member is there, until the group has forgotten it. While partitions are shared anew it is still one: it
-/// may need its time to finish what it has.
+/// Sends heartbeats until the coordinator rejects the member. They continue during a rebalance, because the member may
+/// need time to finish processing.
 async fn keep_alive(cluster: Cluster, beat: heartbeat::Request, over: watch::Sender<bool>) {
     let ask = || async {
         let to = To::Coordinator(Coordinated::Group, &beat.group_id);
@@ -378,7 +375,7 @@ async fn keep_alive(cluster: Cluster, beat: heartbeat::Request, over: watch::Sen
         sleep(HEARTBEAT_PAUSE).await;
         let answered = cluster.persist(ask).await;
         match answered.err().and_then(|error| error.code()) {
-            // Who does not answer now is asked again.
+            // Success, or a connection error that the next heartbeat retries.
             None => {}
             Some(ErrorCode::RebalanceInProgress) => {
                 over.send_replace(true);

@@ -1,4 +1,4 @@
-//! Where a partition begins and ends, and what was written when.
+//! Resolves positions such as earliest, latest or a timestamp to offsets.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,26 +11,25 @@ use crate::list_offsets::Asked;
 use crate::list_offsets::Isolation;
 use crate::topic::Topic;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The first record that is still there.
+    /// The log start offset.
     Start,
-    /// Behind the last one that may be read.
+    /// The offset after the last readable record.
     End,
-    /// This many offsets before the end. Where records were compacted away, or transactions ended, there are fewer
-    /// records.
+    /// This many offsets before the end. Compaction and transaction markers can make the number of records smaller.
     Last(u64),
-    /// This one, or the end if that comes first.
+    /// This offset, limited to the end.
     Offset(i64),
-    /// The first record of this time or later, in ms; the end if there is none.
+    /// The first record at or after this timestamp in ms, or the end if there is no such record.
     Time(i64),
 }
 
-/// The offsets of these places.
+/// Resolves each partition's position to an offset.
 ///
 /// # Errors
-/// A partition has no leader, or one that does not answer.
+/// A partition has no leader, or a ListOffsets request failed.
 pub async fn find(
     cluster: &Cluster,
     topic: &Topic,
@@ -60,7 +59,7 @@ pub async fn find(
             }
             Place::Offset(offset) => known(&ends, *id).min(*offset),
             Place::Time(_) => match known(&times, *id) {
-                // Nothing is that young.
+                // All records are older than the timestamp.
                 none if none < 0 => known(&ends, *id),
                 offset => offset,
             },
@@ -70,7 +69,7 @@ pub async fn find(
     Ok(places.iter().map(offset).collect())
 }
 
-/// The same for times, or words that stand for a place.
+/// Sends ListOffsets for timestamps or the special values `EARLIEST` and `LATEST`.
 async fn list(
     cluster: &Cluster,
     topic: &Topic,

@@ -1,4 +1,4 @@
-//! What a producer has written, read again: all of it, parts, and in a group.
+//! Round-trip tests of the producer, the consumer and group membership.
 
 use broker_common::address::Address;
 use broker_server::run::testing::TestNode;
@@ -49,7 +49,7 @@ fn config(compression: Compression) -> ProducerConfig {
     ProducerConfig { acks: Acks::All, compression, compression_level: None, patience: PATIENCE }
 }
 
-/// Writes numbers as values, and as timestamps.
+/// Produces each number as both the value and the timestamp of a record.
 async fn produce(
     cluster: &Cluster,
     topic: &str,
@@ -75,7 +75,7 @@ async fn produce(
     assert_eq!(producer.acknowledged(), count);
 }
 
-/// All that is read, sorted.
+/// Returns the sorted numbers of the records in the range.
 async fn read(cluster: &Cluster, topic: &str, from: Place, until: Place) -> Vec<i64> {
     let topic = Topic::find(cluster, topic).await.unwrap();
     let isolation = Isolation::ReadCommitted;
@@ -112,7 +112,7 @@ async fn what_was_written_is_read_from_anywhere_to_anywhere() {
     assert_eq!(read(&cluster, "plain", Place::Offset(7), Place::Offset(9)).await.len(), 6);
     assert!(read(&cluster, "plain", Place::End, Place::End).await.is_empty());
 
-    // Batches that are larger than the topic takes are cut until they are not.
+    // Batches that exceed `max.message.bytes` are split until they fit.
     create(&cluster, "small", 1, &[("max.message.bytes", "20000")]).await;
     for (codec, numbers) in
         [Compression::None, Compression::Gzip].into_iter().zip([0..1000, 1000..2000])
@@ -146,7 +146,7 @@ async fn who_cannot_write_hears_why() {
     producer.send(&record).await.unwrap();
     let error = producer.finish().await.unwrap_err().to_string();
     assert!(error.starts_with("partition 0: "), "{error}");
-    // Whoever goes on hears it again.
+    // Later sends return the same error.
     assert_eq!(producer.send(&record).await.unwrap_err().to_string(), error);
     node.stop().await;
 }
@@ -195,7 +195,7 @@ async fn partitions_that_a_topic_gets_later_are_read_too() {
     assert_eq!(member.partitions(), [0]);
 
     set_partitions(&cluster, "growing", 3, false).await.unwrap();
-    // It leads the group, and so has to notice it by itself.
+    // The member is the group leader, so it must detect the new partitions itself.
     member.over().await;
     assert_eq!(member.rejoin().await.unwrap().partitions(), [0, 1, 2]);
     let mut producer =
@@ -277,7 +277,7 @@ fn records_that_span_decompression_windows_are_read_intact() {
 }
 
 async fn delete(cluster: &Cluster, topic: &str) {
-    /// The newest version that takes names alone.
+    /// The last version that takes only topic names.
     const BY_NAME: i16 = 5;
     let topic_names = vec![topic.into()];
     let request = delete_topics::Request { topic_names, timeout_ms: 30_000, ..Default::default() };

@@ -1,4 +1,4 @@
-//! How long something took, many times over: exact to a hundredth, in little memory however often it happens.
+//! A compact latency histogram with a precision of 1 %.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,17 +6,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// More digits than these are not kept.
+/// Values are truncated to three significant digits.
 const EXACT_BELOW: u64 = 1000;
 
+/// A histogram of the times from `send` to acknowledgement.
 #[derive(Debug, Default)]
 pub struct Latencies {
-    /// How often each was seen, in microseconds.
+    /// The number of samples by latency in microseconds.
     counts: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Latencies {
-    /// All of these have ended now.
+    /// Records one sample for each start time in `since`.
     pub fn end(&self, since: &[Instant], now: Instant) {
         let mut counts = self.counts.lock();
         for since in since {
@@ -26,7 +27,7 @@ impl Latencies {
         }
     }
 
-    /// What so many of a thousand took at most. None: there was nothing.
+    /// Returns the quantile `per_mille` / 1000, or `None` if there are no samples.
     pub fn of_thousand(&self, share: u64) -> Option<Duration> {
         let counts = self.counts.lock();
         let all: u64 = counts.values().sum();
@@ -40,7 +41,7 @@ impl Latencies {
     }
 }
 
-/// The first three digits, and zeros.
+/// Truncates a number to three significant digits.
 fn rounded(number: u64) -> u64 {
     let mut unit = 1;
     while number / unit >= EXACT_BELOW {

@@ -1,26 +1,25 @@
-//! Which partition a record goes to: where Kafka's own clients put it, so that all records of a key are in one.
+//! The partitioner. It hashes keys like Kafka's Java client, so both send a key to the same partition.
 
 use std::hash::{BuildHasher as _, RandomState};
 
 use crate::topic::Topic;
 
-/// Records without a key stay together for this long, as with Kafka's clients: a few large batches cost less than
-/// many small ones.
+/// The bytes of keyless records sent to one partition before switching (sticky partitioning, as in Kafka's clients).
 const STICKY_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct Partitioner {
-    /// How many there are; keys are spread over all.
+    /// The partition count. Keys are hashed over all partitions.
     partitions: i32,
-    /// Those with a leader, for records without a key.
+    /// The partitions that have a leader, for keyless records.
     available: Vec<i32>,
     current: usize,
-    /// Bytes that the current one has got.
+    /// The bytes sent to the current sticky partition.
     bytes: usize,
 }
 
 impl Partitioner {
-    /// `anywhere` is any number: producers should not all begin with the same partition.
+    /// `seed` selects the first sticky partition, so that producers do not all start with the same one.
     pub(super) fn new(topic: &Topic, anywhere: usize) -> Self {
         let led = topic.leaders.iter().filter(|(_, leader)| leader.is_some());
         let available: Vec<i32> = led.map(|(partition, _)| *partition).collect();
@@ -42,7 +41,6 @@ impl Partitioner {
     }
 }
 
-/// Any number.
 pub(super) fn anywhere() -> usize {
     RandomState::new().hash_one(()) as usize
 }
@@ -81,7 +79,7 @@ mod tests {
         Partitioner::new(&Topic { name: "t".into(), id: Uuid::ZERO, leaders }, 0)
     }
 
-    /// What Kafka's `Utils.murmur2` gives.
+    /// The expected values come from Kafka's `Utils.murmur2`.
     #[test]
     fn keys_are_hashed_as_in_java() {
         for (key, hash) in [

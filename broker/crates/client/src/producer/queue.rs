@@ -1,5 +1,5 @@
-//! The records that wait to be sent to one partition, in batches already. While nothing is under way the oldest batch
-//! leaves as it is; otherwise it may grow until it is full.
+//! The queue of unsent batches of one partition, like Kafka's `RecordAccumulator`. The oldest batch is sent immediately
+//! if nothing is in flight, and otherwise grows until it is full.
 
 use std::collections::VecDeque;
 
@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use super::ProducerRecord;
 
-/// What a record takes besides its key, value and headers, at most.
+/// The maximum size of a record apart from its key, value and headers.
 const RECORD_OVERHEAD_MAX: usize = 32;
 
-/// The same for a header.
+/// The maximum size of a header apart from its key and value.
 const HEADER_OVERHEAD_MAX: usize = 10;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Queue {
 
 #[derive(Debug)]
 struct Waiting {
-    /// What a batch may take before it is compressed.
+    /// The size limit of a batch before compression.
     batch_bytes_max: usize,
     batches: VecDeque<Loose>,
     is_closed: bool,
@@ -34,9 +34,9 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Loose {
     pub(super) builder: BatchBuilder,
-    /// The room that its records take until they are acknowledged.
+    /// The buffer memory that its records hold until they are acknowledged.
     pub(super) charged: usize,
-    /// When its records came, if that is measured.
+    /// The enqueue time of each record, if latencies are measured.
     pub(super) since: Vec<Instant>,
 }
 
@@ -46,7 +46,7 @@ impl Queue {
         Self { waiting: Mutex::new(waiting), changed: Notify::new() }
     }
 
-    /// Larger batches are of no use.
+    /// Lowers the size limit for future batches.
     pub(super) fn limit(&self, batch_bytes: usize) {
         let mut waiting = self.waiting.lock();
         waiting.batch_bytes_max = waiting.batch_bytes_max.min(batch_bytes);
@@ -61,7 +61,7 @@ impl Queue {
         let mut waiting = self.waiting.lock();
         let room = waiting.batch_bytes_max.saturating_sub(size(record));
         let fits = |last: &Loose| last.builder.uncompressed_size() <= room;
-        // The first one may leave, and one behind which another begins.
+        // A new batch wakes the sender, because it is either the first one or follows a full one.
         let is_news = !waiting.batches.back().is_some_and(fits);
         if is_news {
             waiting.batches.push_back(Loose::default());
@@ -79,32 +79,32 @@ impl Queue {
         Ok(())
     }
 
-    /// Nothing more comes.
+    /// Marks the end of the input.
     pub(super) fn close(&self) {
         self.waiting.lock().is_closed = true;
         self.changed.notify_one();
     }
 
-    /// The oldest batch; if it is to be a full one, only that.
+    /// Removes the oldest batch. With `only_full`, a batch that can still grow stays queued.
     pub(super) fn take(&self, has_to_be_full: bool) -> Option<Loose> {
         let mut waiting = self.waiting.lock();
         let is_full = waiting.batches.len() > 1 || waiting.is_closed;
         if has_to_be_full && !is_full { None } else { waiting.batches.pop_front() }
     }
 
-    /// Whether nothing waits and nothing will.
+    /// Returns whether the queue is closed and empty.
     pub(super) fn has_ended(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.is_closed && waiting.batches.is_empty()
     }
 
-    /// Waits until another batch begins, or for the end. Only for the one who takes.
+    /// Waits until a batch is started or the queue is closed. Only the sender task may call it.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
 }
 
-/// Bytes that a record takes in a batch, at most.
+/// Returns an upper bound for the encoded size of a record.
 pub(super) fn size(record: &ProducerRecord<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers.iter();

@@ -1,8 +1,7 @@
 //! The task that writes to one partition.
 //!
-//! Up to five batches are under way, numbered one after the other; that many a leader remembers of each producer.
-//! When one fails, it and all after it are sent again, in the same order and with the same numbers: the leader drops
-//! what it has already, and takes nothing before what comes first.
+//! Up to five batches are in flight, which is how many a leader tracks per producer. When one fails, it and all later
+//! ones are resent in order with the same sequence numbers. The leader discards duplicates and rejects gaps.
 
 use std::collections::VecDeque;
 use std::future::ready;
@@ -29,22 +28,21 @@ use crate::cluster::{Broker, Cluster, ClusterError, check};
 use crate::topic::Topic;
 use crate::{ClientError, Link};
 
-/// Batches under way: a leader knows this many again.
+/// The maximum number of in-flight batches. A leader deduplicates this many per producer.
 const UNDER_WAY_MAX: usize = 5;
 
-/// How long a leader waits for the other replicas before it answers that it has taken too long.
+/// The `timeout_ms` of a Produce request: how long the leader waits for the ISR.
 const REPLICATION_TIME: Duration = Duration::from_secs(10);
 
-/// The last version that names topics by their names.
+/// The last Produce version that identifies topics by name.
 const VERSION_OF_NAMES: i16 = 12;
 
-/// The pause before a further attempt; it doubles with each ...
+/// The initial retry backoff. It doubles after each attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// ... up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Who writes, as leaders know it.
+/// The result of InitProducerId.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity {
     pub(super) id: i64,
@@ -61,19 +59,19 @@ pub(super) struct Sender {
     acknowledged: Arc<AtomicU64>,
     latencies: Option<Arc<Latencies>>,
     next_sequence: i32,
-    /// What was taken and is not acknowledged, the oldest first.
+    /// The unacknowledged batches, oldest first.
     window: VecDeque<Batch>,
     written: Written,
 }
 
-/// A batch with its numbers.
+/// An encoded batch with its sequence numbers assigned.
 struct Batch {
     bytes: Bytes,
     records: i32,
     charged: usize,
-    /// When its records came, if that is measured.
+    /// The enqueue time of each record, if latencies are measured.
     since: Vec<Instant>,
-    /// To be polled only while it is under way.
+    /// May be polled only while the batch is in flight.
     answer: Option<Answer>,
 }
 
@@ -96,7 +94,7 @@ impl Sender {
         }
     }
 
-    /// Writes what comes until the queue ends. Who gives up lets nobody wait for room any more.
+    /// Sends batches until the queue is finished. On failure it closes the semaphore, so that `send` stops waiting.
     pub(super) async fn run(mut self) -> Result<Written, ProduceError> {
         let ended = self.persist().await;
         if ended.is_err() {
@@ -122,21 +120,21 @@ impl Sender {
                 (progress, pause) = ((self.written.records, Instant::now()), PAUSE_MIN);
             }
             let deadline = progress.1 + self.config.patience;
-            // What was sent is not kept.
+            // With `acks=0`, sent batches are not retained and cannot be resent.
             let is_lost = self.config.acks == Acks::Nobody && self.written.records > 0;
             if is_lost || !error.may_pass_later() || Instant::now() + pause > deadline {
                 return Err(ProduceError::Partition { partition, error });
             }
             sleep(pause).await;
             pause = (2 * pause).min(PAUSE_MAX);
-            // What is known may be old. Who does not answer now is asked again by the next attempt.
+            // The leader may have changed. A failed refresh is repeated after the next attempt.
             if let Ok(topic) = Topic::find(&self.cluster, &self.topic.name).await {
                 self.topic = topic;
             }
         }
     }
 
-    /// Writes to whom is known as the leader, until the queue ends or the first batch fails.
+    /// Writes to the cached leader until the queue is finished or a batch fails.
     async fn write(&mut self) -> Result<(), ProduceError> {
         let leader = self.topic.leader(self.written.partition)?;
         let broker = self.cluster.broker(leader).await?;
@@ -144,10 +142,10 @@ impl Sender {
         let version = broker.version(ApiKey::Produce, newest).await?;
         let mut link = broker.client().link();
         link.mark_unchanged();
-        // So many of the window, from its front on.
+        // The number of batches at the front of the window that are in flight.
         let mut under_way = 0;
         loop {
-            // A leader that does not know a producer takes any number: the first batch goes alone.
+            // A leader accepts any sequence number from an unknown producer, so the first batch is sent alone.
             let most = if self.written.records == 0 { 1 } else { UNDER_WAY_MAX };
             while under_way < most && self.has(under_way)? {
                 self.start(&broker, version, under_way).await?;
@@ -176,7 +174,7 @@ impl Sender {
         }
     }
 
-    /// Whether there is a batch at this place of the window; takes the next one if it is the first free place.
+    /// Returns whether the window has a batch at `index`, taking one from the queue if necessary.
     fn has(&mut self, at: usize) -> Result<bool, ProduceError> {
         if at < self.window.len() {
             return Ok(true);
@@ -236,7 +234,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Takes what the leader says of the oldest batch.
+    /// Handles the response for the oldest batch.
     async fn settle(&mut self, answer: produce::Response) -> Result<(), ClusterError> {
         let throttled = u64::try_from(answer.throttle_time_ms).unwrap_or(0);
         let said = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
@@ -258,12 +256,12 @@ impl Sender {
                 latencies.end(&batch.since, Instant::now());
             }
         }
-        // The broker reads nothing more from here for so long; asking it meanwhile would only run out of time.
+        // The broker mutes the connection for the throttle time, so further requests could time out.
         sleep(Duration::from_millis(throttled)).await;
         Ok(())
     }
 
-    /// Makes two batches of the oldest one; false if it has one record only. The numbers of all records stay.
+    /// Splits the oldest batch in two and keeps the sequence numbers. Returns `false` if it has only one record.
     fn cut_oldest(&mut self) -> Result<bool, ProduceError> {
         let Some(oldest) = self.window.front() else { return Ok(false) };
         let ProducerConfig { compression, compression_level, .. } = self.config;
@@ -275,7 +273,7 @@ impl Sender {
             return Ok(false);
         };
         for (bytes, records) in halves.batches.into_iter().rev() {
-            // The second one has it all: it is acknowledged last.
+            // The second half carries the whole charge, because it is acknowledged last.
             let (charged, since) = (std::mem::take(&mut charged), std::mem::take(&mut since));
             self.window.push_front(Batch { bytes, records, charged, since, answer: None });
         }
@@ -283,9 +281,9 @@ impl Sender {
     }
 }
 
-/// Where nobody answers: makes sure that the leader has read all of it, on the connection that it was sent by.
+/// With `acks=0`, checks that the leader has read all requests and that the connection was never replaced.
 async fn part(broker: &Broker, link: &watch::Receiver<Link>) -> Result<(), ClusterError> {
-    // Requests are read in their order.
+    // The broker processes the requests of a connection in order.
     let answer = broker.client().call(0, &api_versions::Request::default()).await;
     if answer.is_ok() && !link.has_changed().unwrap_or(true) {
         return Ok(());
@@ -295,14 +293,14 @@ async fn part(broker: &Broker, link: &watch::Receiver<Link>) -> Result<(), Clust
     Err(ClientError::Disconnected { peer, why: why.into() }.into())
 }
 
-/// What a leader would say that says nothing, if all is well.
+/// Returns a successful response as a stand-in for `acks=0`.
 fn taken_for_granted() -> produce::Response {
     let partition = PartitionProduceResponse { base_offset: -1, ..Default::default() };
     let topic = TopicProduceResponse { partition_responses: vec![partition], ..Default::default() };
     produce::Response { responses: vec![topic], ..Default::default() }
 }
 
-/// What is wrong, in the leader's words.
+/// Returns the leader's error message, preferring a record-level one.
 fn reason(said: &PartitionProduceResponse) -> Option<String> {
     let of_record = said.record_errors.iter().find_map(|one| one.batch_index_error_message.clone());
     of_record.or_else(|| said.error_message.clone()).map(|message| message.to_string())

@@ -1,25 +1,25 @@
-//! Cutting a batch that is too large for its topic.
+//! Splits a batch that exceeds the topic's `max.message.bytes`.
 
 use bytes::Bytes;
 use protocol_codec::records::header::increment_sequence;
 use protocol_codec::records::{BatchBuilder, BatchView, BuildError, Compression, Header};
 
-/// Two batches with the records of one, in order and with the same numbers.
+/// The two halves of a batch, with the original order and sequence numbers.
 #[derive(Debug)]
 pub(super) struct Halves {
-    /// Each with the number of its records.
+    /// Each batch with its record count.
     pub(super) batches: [(Bytes, i32); 2],
-    /// What the larger one takes without compression.
+    /// The uncompressed size of the larger half.
     pub(super) plain_bytes: usize,
 }
 
-/// `None`: there is only one record.
+/// Splits a batch in half. Returns `None` if it has only one record.
 pub(super) fn split(
     bytes: &Bytes,
     compression: Compression,
     level: Option<i32>,
 ) -> Result<Option<Halves>, BuildError> {
-    // It was made here.
+    // This producer built the batch, so it is valid.
     let Ok(batch) = BatchView::read(bytes) else { return Ok(None) };
     let Ok(records) = batch.plain_records(usize::MAX) else { return Ok(None) };
     let header = batch.header();

@@ -1,4 +1,4 @@
 //! The name of the authorizer audit log.
 
-/// Kafka's name of the audit log.
+/// The name of Kafka's authorizer logger.
 pub const TARGET: &str = "kafka.authorizer.logger";

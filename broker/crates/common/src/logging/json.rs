@@ -78,7 +78,7 @@ impl Visit for Fields<'_, '_> {
     }
 }
 
-/// A JSON string (RFC 8259, section 7).
+/// Writes a JSON string (RFC 8259, section 7).
 fn write_string(writer: &mut impl fmt::Write, text: &str) -> fmt::Result {
     writer.write_char('"')?;
     for c in text.chars() {

@@ -1,13 +1,13 @@
-//! One line for each event, whatever it speaks of: clients choose the names of topics, groups and users, and
-//! a name with a line break in it would forge lines, those of the audit log too.
+//! Escapes control characters so that each event is one line. Clients choose the names of topics, groups and users, and
+//! a line break in a name could otherwise forge log lines, including audit log lines.
 
 use std::io::{self, Write};
 
-/// Writes events, each in one call.
+/// A writer that expects one whole event per `write` call.
 #[derive(Debug)]
 pub(super) struct OneLine<W> {
     pub(super) to: W,
-    /// Whether the lines have colours, which are control characters.
+    /// Whether the lines contain colour escape sequences, which must pass through.
     pub(super) colours: bool,
 }
 

@@ -1,10 +1,9 @@
-//! Warnings, errors and denials that repeat, per request or per second: one line and a count.
+//! Rate-limits repeated warnings, errors and denials: each distinct line is logged once, followed by a count.
 //!
-//! Of each place in the code that logs, a line is shown when it is new within [`WINDOW`], and
-//! [`DIFFERENT_LINES_MAX`] of them at most. What is held back is counted, and the count is said
-//! when the window is over. What clients are refused is counted by client, or one could hide
-//! what another does. A window also limits bytes and the number of unauthenticated addresses, so that long names and
-//! many addresses cannot flood the log.
+//! Within a [`WINDOW`], each call site logs at most [`DISTINCT_LINES_MAX`] distinct lines. Suppressed lines are
+//! counted, and the count is logged when the window ends. Rejections are limited per client, so that one client cannot
+//! hide another's. A window also limits bytes and the number of unauthenticated addresses, so that long names and many
+//! addresses cannot flood the log.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -27,10 +26,10 @@ use crate::principal::Principal;
 
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// A start that finds damage in many partitions names these.
+/// Large enough to list the affected partitions when startup finds corruption in many of them.
 const DIFFERENT_LINES_MAX: usize = 100;
 
-/// So many clients are told apart within a window; those beyond share what one has.
+/// The number of clients that are tracked separately in a window. Further clients share one limit.
 const CLIENTS_MAX: usize = 1000;
 
 /// The lower limit for clients without a principal, because one attacker can have any number of addresses.
@@ -40,11 +39,11 @@ const ANONYMOUS_CLIENTS_MAX: usize = 16;
 const BYTES_MAX: usize = 64 << 10;
 
 thread_local! {
-    /// Whom the line is about that this thread logs.
+    /// The client that this thread's next log line is about.
     static CLIENT: RefCell<Option<Client>> = const { RefCell::new(None) };
 }
 
-/// Whose lines are counted together.
+/// The identity by which a client's log lines are rate-limited.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
     pub principal: Principal,
@@ -58,19 +57,19 @@ pub fn about(client: Client, log: impl FnOnce()) {
     CLIENT.set(None);
 }
 
-/// Holds lines back. To be put around everything that writes lines.
+/// The layer that suppresses repeated lines. It must wrap all layers that write lines.
 #[derive(Debug)]
 pub(super) struct Repeats(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// As many as there are places in the code and [`CLIENTS_MAX`], at most.
+    /// Bounded by the number of call sites plus [`CLIENTS_MAX`].
     places: Mutex<HashMap<Source, Place>>,
     hashes: RandomState,
     wake: Condvar,
 }
 
-/// Where lines come from.
+/// A call site and, optionally, a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Source {
     place: Identifier,
@@ -81,7 +80,7 @@ struct Source {
 struct Place {
     metadata: &'static Metadata<'static>,
     since: Instant,
-    /// Hashes: what clients name may be long.
+    /// Hashes of the logged lines, because names chosen by clients can be long.
     shown: HashSet<u64>,
     shown_bytes: usize,
     held_back: Option<HeldBack>,
@@ -90,7 +89,7 @@ struct Place {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct HeldBack {
     count: u64,
-    /// One of them.
+    /// One of the suppressed lines.
     example: String,
 }
 
@@ -108,8 +107,10 @@ impl Place {
 }
 
 impl Repeats {
+    /// Starts the thread that logs the counts.
+    ///
     /// # Errors
-    /// There is no thread to say the counts.
+    /// The thread cannot be started.
     pub(super) fn start() -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let counts = Arc::clone(&shared);
@@ -140,8 +141,8 @@ impl<S: Subscriber> Layer<S> for Repeats {
 }
 
 impl Shared {
-    /// Counts a line of which nothing is to be said, whatever it says: one request can cause 100,000 of them, and
-    /// to write each would take longer than all the rest.
+    /// Counts a line without formatting it if its source has reached the limit. One request can cause 100,000 lines,
+    /// and formatting them would dominate its cost.
     fn is_held_back(&self, source: &Source) -> bool {
         let mut places = self.places.lock();
         let Some(place) = places.get_mut(source) else { return false };
@@ -168,7 +169,7 @@ impl Shared {
             source.client = None;
         }
         if places.is_empty() {
-            // Its window is the first to be over.
+            // The thread has no deadline yet, and this window will be the first to end.
             self.wake.notify_one();
         }
         let place = places.entry(source).or_insert_with(|| Place {
@@ -187,7 +188,7 @@ impl Shared {
         false
     }
 
-    /// What was held back in windows that are over; they begin anew with the next line.
+    /// Removes the expired windows and returns their suppressed lines. The next line starts a new window.
     fn take_over(&self, now: Instant) -> Vec<(&'static Metadata<'static>, HeldBack)> {
         let is_over = |_: &Source, place: &mut Place| now >= place.since + WINDOW;
         let over = self.places.lock().extract_if(is_over).collect::<Vec<_>>();
@@ -249,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts what gets through.
+    /// Collects the lines that pass the filter.
     #[derive(Clone, Default)]
     struct Seen(Arc<Mutex<Vec<String>>>);
 

@@ -1,16 +1,15 @@
 //! Prometheus text format, version 0.0.4.
 //!
-//! The format wants all samples of one name together, whoever writes them and when; so samples are
-//! gathered by name and written out at the end.
+//! The format requires all samples of a metric to be contiguous, so they are grouped by name and written at the end.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The media type of what [`Exposition::finish`] returns.
+/// The media type of the text from [`Exposition::finish`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Samples under way to becoming text.
+/// Collects the samples of one scrape.
 #[derive(Debug, Default)]
 pub struct Exposition {
     families: BTreeMap<Cow<'static, str>, Family>,
@@ -23,11 +22,11 @@ struct Family {
     samples: String,
 }
 
-/// Labels of one sample: name and value.
+/// The label names and values of one sample.
 pub type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Exposition {
-    /// A value that goes up and down.
+    /// Adds a gauge sample.
     pub fn gauge(
         &mut self,
         name: &'static str,
@@ -38,7 +37,7 @@ impl Exposition {
         self.family(name, "gauge", help).sample(name, "", labels, value);
     }
 
-    /// A count that only grows.
+    /// Adds an integer counter sample.
     pub fn counter(
         &mut self,
         name: &'static str,
@@ -49,7 +48,7 @@ impl Exposition {
         self.amount(name, help, labels, value as f64);
     }
 
-    /// An amount that only grows, such as seconds.
+    /// Adds a floating-point counter sample, such as seconds.
     pub fn amount(
         &mut self,
         name: &'static str,
@@ -60,7 +59,7 @@ impl Exposition {
         self.family(name, "counter", help).sample(name, "", labels, value);
     }
 
-    /// Quantiles of a distribution, and how many values it has.
+    /// Adds a summary with its quantiles, sum and count.
     pub fn summary(
         &mut self,
         name: &'static str,
@@ -80,8 +79,7 @@ impl Exposition {
         family.sample(name, "_count", labels, count as f64);
     }
 
-    /// A distribution as cumulative buckets: upper bounds and how many values are not above them.
-    /// The last bucket must be the one of all values, `+Inf`.
+    /// Adds a histogram from cumulative buckets, given as upper bound and count. The last bucket must be `+Inf`.
     pub fn histogram(
         &mut self,
         name: &'static str,
@@ -101,14 +99,14 @@ impl Exposition {
         family.sample(name, "_count", labels, count as f64);
     }
 
-    /// A value whose name somebody else has chosen; it has only what such a name may have.
+    /// Adds a sample that a client has pushed. `name` must already be a valid metric name.
     pub fn foreign(&mut self, name: String, kind: &'static str, labels: Labels<'_>, value: f64) {
         let new = || Family { kind, help: "Pushed by clients.", samples: String::new() };
         let written = name.clone();
         self.families.entry(name.into()).or_insert_with(new).sample(&written, "", labels, value);
     }
 
-    /// The text.
+    /// Returns the exposition text.
     pub fn finish(self) -> String {
         let mut text = String::new();
         for (name, Family { kind, help, samples }) in self.families {

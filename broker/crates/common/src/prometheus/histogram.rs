@@ -1,7 +1,7 @@
-//! A histogram of durations that many threads add to without a lock.
+//! A lock-free histogram of durations.
 //!
-//! Buckets grow by powers of two, each divided into eight: a value is known to 12.5 % or better,
-//! from one microsecond to over an hour, in 2 KB.
+//! Buckets grow by powers of two, each divided into eight. This gives a precision of 12.5 % or better from one
+//! microsecond to over an hour, in 2 KB.
 
 use std::array;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -23,7 +23,7 @@ pub struct Histogram {
     sum_us: AtomicU64,
 }
 
-/// The counts of one moment.
+/// A snapshot of the bucket counts.
 #[derive(Debug, Clone)]
 pub struct Counts {
     counts: [u64; BUCKETS],
@@ -62,17 +62,16 @@ impl Counts {
         self.counts.iter().sum()
     }
 
-    /// What was added since `earlier`.
+    /// Returns the values that were added since `earlier`.
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at]));
         Self { counts, sum_us: self.sum_us.saturating_sub(earlier.sum_us) }
     }
 
-    /// The value, in microseconds, that the share `quantile` of all values does not exceed: the
-    /// upper end of its bucket. 0 if there is none.
+    /// Returns the upper bound in microseconds of the bucket that contains `quantile`, or 0 if there are no values.
     pub fn quantile_us(&self, quantile: f64) -> u64 {
         let total = self.total();
-        // The share of a count is far below 2^53, so nothing is lost on the way.
+        // Counts are far below 2^53, so the conversion to `f64` is exact.
         let rank = ((total as f64 * quantile).ceil() as u64).clamp(1, total.max(1));
         let mut seen = 0;
         for (at, count) in self.counts.iter().enumerate() {
@@ -84,7 +83,7 @@ impl Counts {
         0
     }
 
-    /// How many values are at most `us` microseconds, as far as the buckets tell.
+    /// Returns the number of values up to `us` microseconds, to bucket precision.
     pub fn at_most(&self, us: u64) -> u64 {
         let within = self.counts.iter().enumerate().take_while(|(at, _)| upper_end(*at) <= us);
         within.map(|(_, count)| count).sum()
@@ -101,7 +100,7 @@ fn bucket(us: u64) -> usize {
     (u64::from(power + 1) * PARTS + part) as usize
 }
 
-/// The largest value of a bucket.
+/// Returns the largest value of a bucket.
 fn upper_end(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     if bucket < PARTS {

@@ -1,12 +1,11 @@
-//! A count and how fast it grows, for paths that read no clock: only who looks does.
+//! A counter with a rate. Only the scrape reads the clock, so counting is cheap.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A rate tells of the last one or two of these, as Kafka's do; where nobody has looked for longer, of the
-/// time since then.
+/// As in Kafka, a rate covers the last one or two windows. If the last scrape is older, it covers the time since then.
 const WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -15,12 +14,12 @@ pub struct Recent {
     marks: Mutex<Marks>,
 }
 
-/// Earlier counts, and when they were.
+/// Earlier counts with their times.
 #[derive(Clone, Copy, Debug)]
 struct Marks {
-    /// What the rate begins at.
+    /// The start of the current rate interval.
     older: (Instant, u64),
-    /// What takes its place next.
+    /// The start of the next rate interval.
     newer: (Instant, u64),
 }
 
@@ -50,7 +49,7 @@ impl Recent {
             marks.older = std::mem::replace(&mut marks.newer, (now, count));
         }
         let (since, before) = marks.older;
-        // What has just begun is measured as if it had been silent before.
+        // A new counter is treated as if it had been idle for a whole window.
         let elapsed = now.saturating_duration_since(since).max(WINDOW);
         count.saturating_sub(before) as f64 / elapsed.as_secs_f64()
     }
@@ -72,7 +71,7 @@ mod tests {
         assert_eq!(recent.per_second(at(45)), 2.0, "90 in 45 s");
         assert_eq!(recent.per_second(at(60)), 1.0, "30 in the last 30 s");
         assert_eq!([90, 120].map(|second| recent.per_second(at(second))), [0.0; 2]);
-        // Nobody has looked for an hour.
+        // There was no scrape for an hour.
         add(36);
         assert_eq!(recent.per_second(at(120 + 3600)), 0.01);
         assert_eq!(recent.count(), 126);

@@ -1,5 +1,5 @@
-//! The checks of dynamic broker configs: which keys may change at run time, for whom, and whether the
-//! broker would still make sense.
+//! Validates dynamic broker configs: which keys can change at runtime, at which level, and whether the resulting
+//! configuration is consistent.
 
 use super::{AlterError, Configs, InvalidRequest};
 use crate::live::{LISTENER_KEYS, can_change};
@@ -11,10 +11,10 @@ use crate::value::names_one_twice;
 use crate::{BrokerConfig, ConfigError};
 
 impl BrokerConfig {
-    /// Checks the configs that one broker, or without a broker all of them, would have.
+    /// Validates the proposed dynamic configs of this broker, or the cluster-wide defaults if `per_broker` is false.
     ///
     /// # Errors
-    /// Keys that cannot change at run time or not for all brokers, bad values, contradictions.
+    /// A key cannot change at runtime or at that level, a value is invalid, or values contradict each other.
     pub fn validate_broker_configs(
         &self,
         one_broker: bool,
@@ -49,11 +49,11 @@ impl BrokerConfig {
         self.still_sound(one_broker, configs)
     }
 
-    /// This configuration after a change of this broker's own settings: all of them are replaced, or single
-    /// ones set and, without a value, taken away.
+    /// Returns the configuration after a change of this broker's dynamic configs. With `replaces`, `changes` replaces
+    /// all of them. Otherwise each one is set, or removed if it has no value.
     ///
     /// # Errors
-    /// Settings that contradict each other.
+    /// [`ConfigError`] if the resulting configs contradict each other.
     pub fn changed<'a>(
         &self,
         replaces: bool,
@@ -74,7 +74,7 @@ impl BrokerConfig {
         self.with_dynamic((*self.layers.dynamic_default).clone(), settings)
     }
 
-    /// Whether the whole configuration would still make sense.
+    /// Checks that the whole configuration would still be valid after the change.
     fn still_sound(&self, one_broker: bool, configs: &Configs<'_>) -> Result<(), AlterError> {
         let setting = |text: &str| Setting { value: text.to_owned(), origin: Origin::Dynamic };
         let changed: Settings = configs
@@ -111,12 +111,12 @@ impl BrokerConfig {
     }
 }
 
-/// Java classes. There are none here to load, and Kafka refuses what it cannot load; only its own
-/// reporter is always there.
+/// A list of Java classes, which cannot be loaded here. Kafka rejects classes that it cannot load, so only its built-in
+/// JMX reporter is accepted.
 const REPORTERS: &str = "metric.reporters";
 const JMX_REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 
-/// Numbers of threads. Most have no such threads here; their values are held to what Kafka takes.
+/// Thread count configs. Most have no effect here, but their values are validated as in Kafka.
 const THREADS: [&str; 10] = [
     "background.threads",
     "log.cleaner.threads",
@@ -130,7 +130,7 @@ const THREADS: [&str; 10] = [
     "remote.log.reader.threads",
 ];
 
-/// Threads end and begin anew with their number: it changes in steps.
+/// Checks that a thread count is at least half and at most double its current value, as Kafka does.
 fn check_threads(name: &str, now: i64, wanted: i64) -> Result<(), AlterError> {
     let is_cleaner = name == "log.cleaner.threads";
     let (fewer, more) = (wanted < now / 2, wanted > now.saturating_mul(2));
@@ -153,7 +153,7 @@ fn check_threads(name: &str, now: i64, wanted: i64) -> Result<(), AlterError> {
     }))
 }
 
-/// What a part of the broker says that cannot take over a value, with Kafka's exception around it.
+/// Wraps a reconfiguration failure in the text of Kafka's `ConfigException`.
 fn cannot_follow(why: &str) -> AlterError {
     InvalidRequest(format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration \
@@ -161,14 +161,14 @@ fn cannot_follow(why: &str) -> AlterError {
     ))
 }
 
-/// Checks one value by itself.
+/// Validates one value in isolation.
 fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterError> {
-    // A file may name an element twice, a request may not; but Kafka reads this one as a file's.
+    // Kafka allows duplicate list elements in a file but not in a request, except for `config.providers`.
     if key.kind == Kind::List && key.name != "config.providers" && names_one_twice(text) {
         let sentence = format!("Configuration '{}' values must not be duplicated.", key.name);
         return Err(InvalidRequest(sentence));
     }
-    // Kafka names the key without its listener here.
+    // Kafka's message names the key without its listener prefix.
     let value = value::parse(key, key.name, text);
     let value = value.map_err(|invalid| InvalidRequest(invalid.sentence))?;
     let changed = Some(value.to_string().as_str()) != key.default;
@@ -185,7 +185,7 @@ fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterError
     Ok(())
 }
 
-/// Refuses the configs whose names `forbidden` picks.
+/// Rejects the configs whose names match `forbidden`.
 fn none_of(
     configs: &Configs<'_>,
     forbidden: impl Fn(&&str) -> bool,
@@ -198,7 +198,7 @@ fn none_of(
     Err(InvalidRequest(format!("{why}: [{}]", names.join(", "))))
 }
 
-/// Key stores and trust stores belong to one listener each.
+/// Returns whether the key configures a key store or trust store, which must be set per listener.
 fn needs_listener_prefix(name: &str) -> bool {
     name == "ssl.key.password"
         || name.starts_with("ssl.keystore.")

@@ -1,4 +1,4 @@
-//! Refusals as a Kafka 4.4.0 broker words them.
+//! Tests that rejected config changes have the same messages as in Kafka 4.4.0.
 
 use super::*;
 use crate::Sources;

@@ -1,4 +1,4 @@
-//! Entries as a Kafka 4.4.0 broker with the same settings describes them.
+//! Tests that config entries match those of a Kafka 4.4.0 broker with the same config.
 
 use super::*;
 use crate::{LiveConfig, Sources};
@@ -9,7 +9,7 @@ fn live(overrides: &[&str]) -> LiveConfig {
     LiveConfig::new(BrokerConfig::load(&sources).unwrap().config)
 }
 
-/// `name=value SOURCE ro s TYPE [synonym=value:SOURCE, ...]`, the flags only when set.
+/// Formats an entry as `name=value SOURCE ro secret TYPE [synonym=value:SOURCE, ...]`. Unset flags are omitted.
 fn line(entries: &[ConfigEntry], name: &str) -> String {
     let entry = entries.iter().find(|entry| entry.name == name).unwrap();
     let text = |value: &Option<String>| value.clone().unwrap_or("null".to_owned());

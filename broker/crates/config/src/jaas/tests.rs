@@ -1,11 +1,11 @@
-//! JAAS settings against what Kafka's own class makes of them (`tests/java/Jaas.java` wrote the answers).
+//! Compares the JAAS parser with Kafka's. `tests/java/Jaas.java` generated the expected results.
 
 use super::*;
 
-/// What Kafka 4.4 made of each text: options sorted by name, or its refusal.
+/// The result of Kafka 4.4 for each input: the options sorted by name, or the error message.
 const CASES: &str = include_str!("tests/cases.txt");
 
-/// Three lines a case: the text with `\n`, `\r` and `\\` written so, the answer, and an empty one.
+/// Each case has three lines: the input with `\r`, `\\` and newlines escaped, the expected result, and a blank line.
 fn cases() -> impl Iterator<Item = (String, &'static str)> {
     let unescape = |text: &str| {
         text.replace(r"\\", "\0").replace(r"\n", "\n").replace(r"\r", "\r").replace('\0', "\\")

@@ -1,36 +1,35 @@
-//! The words of JAAS settings, cut as Java's `StreamTokenizer` cuts them when Kafka reads them.
+//! Tokenizer for JAAS configs that behaves like Java's `StreamTokenizer` as Kafka configures it.
 //!
-//! Its odd ways are kept, because files that work have been written around them: an unquoted value ends at
-//! any sign but `-`, `_`, `$` and `.`, one that begins with a digit is no text, and a single `/` begins a
-//! comment.
+//! Its quirks are preserved because existing files depend on them. An unquoted value ends at any symbol except `-`,
+//! `_`, `$` and `.`. A value that starts with a digit is not text. A single `/` starts a comment.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// What a word is made of, or what it is not.
+/// A token of a JAAS config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Token {
     End,
-    /// A word or a quoted text.
+    /// A word or a quoted string.
     Text(String),
-    /// Only numbers that are quoted are text.
+    /// An unquoted number, which is not valid as text.
     Number,
     Sign(char),
 }
 
 pub(super) struct Tokens<'a> {
     chars: Peekable<Chars<'a>>,
-    /// Counts as a letter too.
+    /// An additional character that is treated as a letter.
     also_letter: Option<char>,
 }
 
 impl<'a> Tokens<'a> {
-    /// Of a property `sasl.jaas.config`.
+    /// Tokenizes a `sasl.jaas.config` value.
     pub(super) fn of_property(text: &'a str) -> Self {
         Self { chars: text.chars().peekable(), also_letter: None }
     }
 
-    /// Of a file, which Java itself reads: there a star is a letter.
+    /// Tokenizes a JAAS file. The JDK's file parser treats `*` as a letter.
     pub(super) fn of_file(text: &'a str) -> Self {
         Self { chars: text.chars().peekable(), also_letter: Some('*') }
     }
@@ -77,7 +76,7 @@ impl<'a> Tokens<'a> {
         Token::Number
     }
 
-    /// Up to the quote, which is left out, or to the end of the line.
+    /// Reads up to the closing quote, which is dropped, or to the end of the line.
     fn quoted(&mut self, quote: char) -> String {
         let mut text = String::new();
         while let Some(c) = self.chars.next_if(|c| !matches!(c, '\n' | '\r')) {
@@ -90,7 +89,7 @@ impl<'a> Tokens<'a> {
         text
     }
 
-    /// What a backslash and the characters behind it stand for.
+    /// Decodes the escape sequence after a backslash.
     fn escaped(&mut self) -> Option<char> {
         let c = self.chars.next()?;
         let octal = |c: &char| c.is_digit(8);
@@ -116,7 +115,7 @@ impl<'a> Tokens<'a> {
     }
 
     fn skip_comment(&mut self) {
-        // Whatever follows the slash belongs to the comment, even the end of the line.
+        // The character after the slash always belongs to the comment, even if it is a line break.
         if self.chars.next() != Some('*') {
             while self.chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
             return;

@@ -1,4 +1,4 @@
-//! The settings of OAUTHBEARER as operators write them, and as they get them wrong.
+//! Tests of valid and invalid OAUTHBEARER configs.
 
 use super::*;
 use crate::{BrokerConfig, Sources};
@@ -78,7 +78,7 @@ fn what_is_not_verified_is_asked_for_and_warned_of() {
     assert!(said.contains("with any aud claim") && said.contains("with any iss claim"));
 }
 
-/// Kafka takes unsigned tokens where nothing is said.
+/// Kafka, in contrast, accepts unsigned tokens by default.
 #[test]
 fn unsigned_tokens_are_taken_only_where_that_is_asked_for() {
     let jaas =

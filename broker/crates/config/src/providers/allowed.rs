@@ -1,14 +1,14 @@
-//! What a config provider may read: the parameters `allowed.paths` and `allowlist.pattern`.
+//! Restrictions on config providers: the parameters `allowed.paths` and `allowlist.pattern`.
 
 use std::path::{Component, Path, PathBuf};
 
 use fancy_regex::Regex;
 
-/// `allowed.paths`: files below one of these; without any, all files.
+/// `allowed.paths`: only files under these paths may be read. An empty list allows all files.
 #[derive(Debug)]
 pub(super) struct Paths(Vec<PathBuf>);
 
-/// `allowlist.pattern`: the whole name of a variable must match; without one, all do.
+/// `allowlist.pattern`: it must match the whole variable name. `None` allows all variables.
 #[derive(Debug)]
 pub(super) struct Names(Option<Regex>);
 
@@ -28,7 +28,7 @@ impl Paths {
         given.map(path).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The text of a file that may be read.
+    /// Reads a file, if its path is allowed.
     pub(super) fn read(&self, path: &str) -> Result<String, String> {
         let file = if self.0.is_empty() { PathBuf::from(path) } else { normal(Path::new(path)) };
         if !self.0.is_empty() && !self.0.iter().any(|allowed| file.starts_with(allowed)) {
@@ -40,7 +40,7 @@ impl Paths {
     }
 }
 
-/// The path without `.` and `..`, by its letters only: a link may lead elsewhere, as operators set it.
+/// Removes `.` and `..` lexically. Symlinks are not resolved, because the operator may have created them on purpose.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.components() {

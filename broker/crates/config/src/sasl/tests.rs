@@ -1,4 +1,4 @@
-//! The settings of SASL as operators write them, and as they get them wrong.
+//! Tests of valid and invalid SASL configs.
 
 use super::*;
 use crate::{BrokerConfig, Sources};
@@ -118,7 +118,7 @@ fn a_controller_may_have_no_login_for_brokers() {
     assert!(load(&[&controller[..], &login].concat()).unwrap().to_brokers.is_some());
 }
 
-/// A file of Java's, as `KAFKA_OPTS` names it in images and unit files.
+/// Docker images and systemd units pass the JAAS file through `KAFKA_OPTS`.
 #[test]
 fn users_may_stand_in_a_jaas_file() {
     let directory = tempfile::tempdir().unwrap();

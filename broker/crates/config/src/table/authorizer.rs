@@ -1,4 +1,4 @@
-//! Keys that Kafka's StandardAuthorizer reads by itself: Kafka's own listing does not have them.
+//! Keys of Kafka's StandardAuthorizer, which Kafka's config reference does not list.
 
 use super::row::{ConfigKey, string};
 

@@ -1,4 +1,4 @@
-//! Identity of the node and the metadata quorum.
+//! Keys for the node's identity and the metadata quorum.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, string};

@@ -1,4 +1,4 @@
-//! Groups of the classic and of the consumer protocol, and committed offsets.
+//! Keys for classic groups, KIP-848 consumer groups and committed offsets.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, short, string};

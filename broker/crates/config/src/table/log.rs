@@ -1,4 +1,4 @@
-//! Where partition logs lie, and the cluster-wide defaults of the topic keys.
+//! Keys for log directories, the log cleaner and the cluster-wide defaults of topic configs.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, double, int, list, long, string};

@@ -1,4 +1,4 @@
-//! Listeners, connections and request limits.
+//! Keys for listeners, connections and request limits.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, int, list, long, string};

@@ -1,4 +1,4 @@
-//! Metrics, client telemetry and config providers.
+//! Keys for metrics, client telemetry and config providers.
 
 use super::reasons;
 use super::row::{ConfigKey, int, list, long, string};

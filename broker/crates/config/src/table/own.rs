@@ -1,4 +1,4 @@
-//! Our own keys. Only keys that work are here.
+//! The Barnabas-specific keys. All of them are implemented.
 
 use super::row::{ConfigKey, Valid, boolean, list, long, password, string};
 

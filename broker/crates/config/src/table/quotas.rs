@@ -1,5 +1,5 @@
-//! Windows over which quotas are measured, and the limits of replication that tools set on brokers
-//! while partitions move; those are no keys of `server.properties`.
+//! Keys for quota windows and replication throttles. Tools set the throttles dynamically during a reassignment, so they
+//! do not belong in `server.properties`.
 
 use super::reasons;
 use super::row::{ConfigKey, int, long};

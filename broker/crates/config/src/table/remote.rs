@@ -1,4 +1,4 @@
-//! Tiered storage.
+//! Keys for tiered storage.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, double, int, long, string};

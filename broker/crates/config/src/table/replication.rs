@@ -1,4 +1,4 @@
-//! Replication, fetching and automatic topic creation.
+//! Keys for replication, fetching and automatic topic creation.
 
 use super::reasons;
 use super::row::{ConfigKey, boolean, int, long, string};

@@ -1,10 +1,9 @@
-//! The shape of one row of the config table, and the small words the rows are written in.
+//! The row type of the config table, and its `const` builder functions.
 //!
-//! A row is a chain of `const` calls that starts with the key's type (`int("node.id")`) and ends
-//! with what we do about the key (`.acted`, `.not_applicable`, `.not_implemented` or `.protects`), each
-//! with the sentence that `DescribeConfigs` shows as documentation.
+//! A row starts with the key's type, as in `int("node.id")`. It ends with the support status (`.implemented`,
+//! `.not_applicable`, `.not_implemented` or `.rejected`), which takes the description that DescribeConfigs returns.
 
-/// A key's data type, by Kafka's names.
+/// The data type of a config, as in Kafka's `ConfigDef.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Boolean,
@@ -15,14 +14,14 @@ pub enum Kind {
     String,
     /// Comma-separated.
     List,
-    /// The name of a Java class. Known names stand for something built in.
+    /// A Java class name. Known names select a built-in implementation.
     Class,
-    /// Like a string, but never shown.
+    /// A string that is never displayed.
     Password,
 }
 
 impl Kind {
-    /// Kafka's name of the type, as in "Not a number of type INT".
+    /// Returns Kafka's name of the type, as in "Not a number of type INT".
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -37,7 +36,7 @@ impl Kind {
         }
     }
 
-    /// The number of the type in a `DescribeConfigs` response (KIP-569).
+    /// Returns the `config_type` value for a DescribeConfigs response (KIP-569).
     pub fn wire_id(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -53,14 +52,14 @@ impl Kind {
     }
 }
 
-/// Which values a key takes, beyond what its type says.
+/// The constraint on a config value, in addition to its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Valid {
     Any,
     AtLeast(i64),
     Between(i64, i64),
     BetweenDoubles(f64, f64),
-    /// One of these words; for a list, every element is.
+    /// One of these values. For a list, this applies to each element.
     OneOf(&'static [&'static str]),
     OneOfIgnoreCase(&'static [&'static str]),
     /// A gzip level, or -1 for the codec's default.
@@ -71,22 +70,23 @@ pub enum Valid {
     ThrottledReplicas,
     /// latest, earliest or `by_duration:` and an ISO-8601 duration.
     OffsetReset,
-    /// A level, or levels by module of ours.
+    /// A log level, or per-module levels.
     LogLevels,
 }
 
-/// Who may change a broker key at run time (KIP-226).
+/// Whether and how a broker config can be changed at runtime (KIP-226).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// Only by a restart.
+    /// Requires a restart.
     ReadOnly,
     /// Dynamically, for one broker at a time.
     PerBroker,
-    /// Dynamically, for one broker or as the default of all.
+    /// Dynamically, for one broker or as the cluster-wide default.
     ClusterWide,
 }
 
 impl UpdateMode {
+    /// Returns the name used in Kafka's config reference.
     pub fn name(self) -> &'static str {
         match self {
             Self::ReadOnly => "read-only",
@@ -96,7 +96,7 @@ impl UpdateMode {
     }
 }
 
-/// What this release does about a key.
+/// How this release supports a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Treatment {
     /// The value has the effect that Kafka's documentation promises.
@@ -105,7 +105,7 @@ pub enum Treatment {
     NotApplicable,
     /// The key belongs to a feature that Barnabas does not have yet. Setting it logs a warning.
     NotImplemented,
-    /// It protects something and is not there yet: the start is refused when it takes effect.
+    /// The key enables a security feature that is not implemented. A value that enables it prevents startup.
     Protects,
 }
 
@@ -125,20 +125,20 @@ impl Treatment {
 pub struct ConfigKey {
     pub name: &'static str,
     pub kind: Kind,
-    /// None is Kafka's `null`: no value unless one is given.
+    /// `None` is Kafka's `null`.
     pub default: Option<&'static str>,
-    /// Kafka refuses to start without it; here a built-in value stands in.
+    /// Kafka does not start without this key. Barnabas uses a built-in value instead.
     pub required: bool,
     pub valid: Valid,
     pub update: UpdateMode,
-    /// For a topic or group key: the broker keys that hold its default, strongest first.
+    /// For a topic or group key, the broker keys that hold its default, highest precedence first.
     pub broker_defaults: &'static [&'static str],
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
     pub treatment: Treatment,
     /// Why the key is ignored. It is empty unless the key is not applicable or not implemented.
     pub reason: &'static str,
-    /// For [`Treatment::Protects`]: the values besides the default that name what Barnabas does anyway.
+    /// For [`Support::Rejected`], the values other than the default that match the built-in behavior.
     pub equivalents: &'static [&'static str],
     pub doc: &'static str,
 }
@@ -172,12 +172,12 @@ pub(super) const fn password(name: &'static str) -> ConfigKey {
 }
 
 impl ConfigKey {
-    /// Whether the value must never be shown.
+    /// Returns whether the value must never be displayed.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
 
-    /// Returns whether `value` asks for a security feature that Barnabas does not have.
+    /// Returns whether `value` enables a security feature that Barnabas does not have.
     pub fn is_unsupported_protection(&self, value: &str) -> bool {
         let mut supported = self.default.iter().chain(self.equivalents);
         self.treatment == Treatment::Protects

@@ -1,4 +1,4 @@
-//! Authentication, authorisation, TLS and pluggable policies.
+//! Keys for authentication, authorization, TLS and pluggable policies.
 
 use super::reasons;
 use super::row::{

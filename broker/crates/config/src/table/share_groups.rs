@@ -1,4 +1,4 @@
-//! Share groups (KIP-932), streams groups (KIP-1071) and the share coordinator.
+//! Keys for share groups (KIP-932), streams groups (KIP-1071) and the share coordinator.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, class, int, list, long, short, string};

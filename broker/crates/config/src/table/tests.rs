@@ -1,4 +1,4 @@
-//! The table holds what Kafka 4.4 has, and every row is sound.
+//! Tests that the config table matches Kafka 4.4 and that every row is consistent.
 
 mod effects;
 
@@ -37,7 +37,7 @@ fn names_are_unique_and_sorted_within_their_file() {
     }
 }
 
-/// One row as Kafka's own listing has it.
+/// Formats a row as Kafka's config reference does.
 fn row_text(scope: Scope, key: &ConfigKey) -> String {
     let words = |list: &[&str]| format!("[{}]", list.join(", "));
     let valid = match key.valid {
@@ -66,15 +66,15 @@ fn row_text(scope: Scope, key: &ConfigKey) -> String {
     format!("{scope}\t{}\t{kind}\t{default}\t{valid}\t{update}\t{synonyms}\t{internal}", key.name)
 }
 
-/// FNV-1a, which gives the same number everywhere and always.
+/// FNV-1a, which is stable across platforms and releases.
 fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// The rows were compared one by one with what Kafka 4.4.0's classes list; the hash says that none
-/// has changed since. Whoever changes a row on purpose compares again and puts the new hash here.
+/// The rows were compared with the config definitions of Kafka 4.4.0, and the hash detects later changes. After an
+/// intentional change, compare the row with Kafka again and update the hash.
 #[test]
 fn the_table_is_kafkas() {
     let of_authorizer = |key: &ConfigKey| AUTHORIZER_KEYS.iter().any(|own| own.name == key.name);

@@ -1,4 +1,4 @@
-//! Keys of a topic, each with the broker keys that hold its default.
+//! Topic config keys, each with the broker keys that hold its default.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, double, int, list, long, string};

@@ -1,4 +1,4 @@
-//! Keys of a group and of a client-metrics subscription.
+//! Config keys of groups and of client metrics subscriptions.
 
 use super::reasons;
 use super::row::{ConfigKey, Valid, boolean, int, list, long, string};

@@ -1,4 +1,4 @@
-//! Transactions and idempotent producers.
+//! Keys for transactions and idempotent producers.
 
 use super::reasons;
 use super::row::{ConfigKey, boolean, int, short};

@@ -1,4 +1,4 @@
-//! Values by type and rule, and Kafka's sentences for refused ones.
+//! Tests of config value parsing and of Kafka's error messages.
 
 use super::*;
 use crate::table;

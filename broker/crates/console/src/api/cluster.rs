@@ -1,4 +1,4 @@
-//! The cluster itself: its brokers, controllers and disks, and the work that goes on in it.
+//! `GET /api/cluster`: brokers, controllers, disks, lagging replicas and reassignments.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +16,19 @@ use super::nodes::{Node, nodes};
 use super::overview::Health;
 use crate::visitor::Visitor;
 
-/// More moves, and more replicas that lack something, are not named.
+/// The maximum number of reassignments, and of lagging replicas, in a response.
 const NAMED_MAX: usize = 50;
 
 #[derive(Debug, Serialize)]
 pub(super) struct ClusterView {
     brokers: Vec<Node>,
-    /// None: who asks may not see them.
+    /// `None` if the user is not authorized.
     quorum: Option<Quorum>,
     #[serde(flatten)]
     health: Health,
-    /// Replicas that have to catch up.
+    /// Out-of-sync replicas.
     lacking: Vec<Lacking>,
-    /// Partitions on their way to other brokers. None: who asks may not see them.
+    /// Ongoing reassignments. `None` if the user is not authorized.
     moves: Option<Vec<Move>>,
     moves_count: usize,
 }

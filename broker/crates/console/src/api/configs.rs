@@ -1,4 +1,4 @@
-//! Configs of topics and brokers, with what each is for.
+//! Describes and alters topic and broker configs, with their documentation.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(super) struct Explained {
     documentation: Option<&'static str>,
 }
 
-/// What is to be changed: configs with a new value, or none where they are to be as if nobody had set them.
+/// The new value of each config. `None` removes the override.
 type Wanted = BTreeMap<String, Option<String>>;
 
 pub(super) async fn of_topic(

@@ -1,4 +1,4 @@
-//! Topics and groups by some letters of their names, for who goes somewhere.
+//! Searches topic and group names by substring, for the console's quick navigation.
 
 use axum::Json;
 use axum::extract::Query;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::ApiError;
 use crate::visitor::Visitor;
 
-/// More of a kind are not named.
+/// The maximum number of topics, and of groups, in a response.
 const FOUND_MAX: usize = 8;
 
 #[derive(Debug, Default, Deserialize)]
@@ -35,7 +35,7 @@ pub(super) async fn find(
     Ok(Json(Found { topics: best(topics, &text), groups: best(groups, &text) }))
 }
 
-/// Those first that begin with it.
+/// Returns the names that contain `text`, with prefix matches first.
 fn best(names: impl Iterator<Item = String>, text: &str) -> Vec<String> {
     let place = |name: String| Some((name.to_lowercase().find(text)? > 0, name));
     let mut found: Vec<(bool, String)> = names.filter_map(place).collect();

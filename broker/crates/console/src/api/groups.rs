@@ -1,6 +1,6 @@
-//! Groups: how far they have read, who is in them, and having one go on elsewhere.
+//! Lists and describes groups, and resets their offsets.
 //!
-//! A group may have any name, also one that no path can hold: it comes as a parameter.
+//! The group ID is passed as a parameter because not every ID is a valid path segment.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use storage::TopicPartition;
 use super::{ApiError, number};
 use crate::visitor::{Editor, Visitor};
 
-/// More are not shown at a time: for each the lag is asked for.
+/// The page size. It is small because the lag of each group is fetched.
 const GROUPS_MAX: usize = 50;
 
 #[derive(Debug, Default, Deserialize)]
@@ -31,7 +31,7 @@ pub(super) struct Which {
 
 #[derive(Debug, Serialize)]
 pub(super) struct Groups {
-    /// Of those that are looked for, from `from` on.
+    /// The matching groups, starting at index `from`.
     groups: Vec<Row>,
     matching: usize,
     all: usize,
@@ -42,7 +42,7 @@ struct Row {
     #[serde(flatten)]
     group: GroupListing,
     lag: Option<i64>,
-    /// More may be left than that: nobody leads some partition now.
+    /// A partition has no leader, so the actual lag may be higher.
     unserved: bool,
 }
 
@@ -56,18 +56,18 @@ pub(super) struct Group {
     #[serde(flatten)]
     described: GroupDescription,
     lag: Option<GroupLag>,
-    /// What was set for this group.
+    /// The group's config overrides.
     configs: Vec<Config>,
 }
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Seek {
     group: String,
-    /// `start`, `end`, an offset, or a time: `@` and milliseconds since 1970.
+    /// `start`, `end`, an offset, or `@` followed by milliseconds since the Unix epoch.
     to: String,
-    /// Only this one; otherwise all that the group has read.
+    /// The topic to reset. Defaults to all partitions with committed offsets.
     topic: Option<String>,
-    /// Only say what would become of it.
+    /// Computes the new offsets without committing them.
     #[serde(default)]
     dry_run: bool,
 }
@@ -92,7 +92,7 @@ pub(super) async fn list(
     let seen: Vec<GroupListing> = groups.into_iter().skip(which.from).take(GROUPS_MAX).collect();
     let read = seen.iter().filter(|one| one.reads_partitions());
     let names: Vec<String> = read.map(|one| one.group.clone()).collect();
-    // Who may see a group need not see its topics: then its lag is missing.
+    // The lag is omitted if the user may describe a group but not its topics.
     let lags = groups::lag(&visitor.cluster, &names).await.unwrap_or_default();
     let lags: BTreeMap<String, GroupLag> =
         lags.into_iter().map(|one| (one.group.clone(), one)).collect();
@@ -113,7 +113,7 @@ pub(super) async fn describe(
     if !lag.as_ref().is_some_and(GroupLag::is_there) {
         return Err(ApiError::missing(format!("group {group} does not exist")));
     }
-    // Who may see a group need not see what is set for it.
+    // The user may be allowed to describe a group but not its configs.
     let resource = Resource::Group(group);
     let mut configs = configs::describe(&visitor.cluster, &resource).await.unwrap_or_default();
     configs.retain(|one| one.source.is_own(&resource));

@@ -1,4 +1,4 @@
-//! Who looks at the page, and logging in.
+//! Session status, login and logout for the web console.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::ApiError;
 use crate::connections::Ends;
 use crate::visitor::{Standing, Visitors};
 
-/// What the page asks first.
+/// The response to the console's first request.
 #[derive(Debug, Serialize)]
 pub(super) struct Session {
     node_id: i32,
@@ -25,7 +25,7 @@ pub(super) struct Session {
 
 #[derive(Deserialize)]
 pub(super) struct Login {
-    /// Who has a token need not say it.
+    /// Optional when the password is a token.
     #[serde(default)]
     user: String,
     password: String,

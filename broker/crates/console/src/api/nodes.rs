@@ -1,4 +1,4 @@
-//! The brokers of a cluster as both the overview and the view of the cluster show them.
+//! Broker summaries for the overview and cluster views.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ pub(super) struct Node {
     port: i32,
     rack: Option<String>,
     controller: bool,
-    /// The cluster knows it, and misses it.
+    /// The broker is registered but fenced.
     fenced: bool,
     leads: usize,
     replicas: usize,
     in_sync: usize,
-    /// Empty where the visitor may not see them, or the broker does not answer.
+    /// Empty if the user is not authorized or the broker does not respond.
     disks: Vec<Disk>,
 }
 
-/// All brokers that the cluster knows, also those that are away, as far as it tells of them.
+/// Summarizes all registered brokers, including fenced ones if the cluster reports them.
 pub(super) async fn nodes(cluster: &Cluster, said: &metadata::Response) -> Vec<Node> {
     let serving = said.brokers.iter().map(|one| one.node_id);
     let (mut nodes, mut disks) =

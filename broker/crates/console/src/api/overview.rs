@@ -1,4 +1,4 @@
-//! The cluster at a glance: who is there, what is wrong, how much comes and goes.
+//! `GET /api/overview`: brokers, partition health and traffic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,17 +23,17 @@ pub(super) struct Overview {
     topics: usize,
     #[serde(flatten)]
     health: Health,
-    /// Of the node that has the page, since its start.
+    /// The traffic of the node that serves the console, since its startup.
     traffic: Traffic,
 }
 
-/// How partitions are. The first of those that are not well are named; of Kafka's own topics only the topic is.
+/// Counts unhealthy partitions and lists the first few. Internal topics are listed by topic name only.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Health {
     partitions: usize,
-    /// Partitions that nobody leads.
+    /// Partitions without a leader.
     offline: Vec<String>,
-    /// Partitions that lack replicas.
+    /// Partitions with replicas outside the ISR.
     under_replicated: Vec<String>,
     offline_count: usize,
     under_replicated_count: usize,
@@ -46,7 +46,7 @@ struct Traffic {
     bytes_out: u64,
 }
 
-/// More are not named.
+/// The maximum length of each partition list.
 const NAMED_MAX: usize = 20;
 
 pub(super) async fn overview(
@@ -55,7 +55,7 @@ pub(super) async fn overview(
 ) -> Result<Json<Overview>, ApiError> {
     let cluster = &visitor.cluster;
     let said = cluster.persist(|| cluster.metadata(None)).await?;
-    // Who may not see moves is told of replicas that are still coming as if they were missing.
+    // If the user may not list reassignments, replicas that are being added count as under-replicated.
     let (brokers, moves) = tokio::join!(nodes(cluster, &said), placement::moves(cluster));
     let [records_in, bytes_in, bytes_out] = broker.metrics().topics.traffic();
     Ok(Json(Overview {

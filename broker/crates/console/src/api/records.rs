@@ -1,6 +1,7 @@
-//! Records: a page of them, and one with all that is in it.
+//! Serves pages of records, and downloads of a single key or value.
 //!
-//! A page is asked for by where it begins (`from`) or by what the page before has said (`on`, `back`, `newest`).
+//! The first page is selected with `from`. Later pages pass a cursor from the previous response in `on`, `back` or
+//! `newest`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::record_memory::RecordMemory;
 use crate::schemas::{Read, Schemas};
 use crate::visitor::Visitor;
 
-/// Of large keys and values this much is shown; the rest by a request of its own.
+/// Longer keys and values are truncated in a page and can be downloaded separately.
 const PART_BYTES: usize = 1024;
 
-/// What has a schema and is larger is shown as it is.
+/// Larger schema-encoded keys and values are shown undecoded.
 const SCHEMA_BYTES: usize = 256 << 10;
 
 /// The longest search text in bytes. The time of a search grows with the product of this and the searched bytes.
@@ -40,11 +41,11 @@ const RECORDS_DEFAULT: usize = 50;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Question {
-    /// `start`, `end`, an offset, or a time: `@` and milliseconds since 1970.
+    /// `start`, `end`, an offset, or `@` followed by milliseconds since the Unix epoch.
     from: String,
-    /// One partition of the topic; otherwise all.
+    /// Defaults to all partitions.
     partition: Option<i32>,
-    /// Places that an answer has named, as `0:12,1:4`.
+    /// A cursor from a previous response, such as `0:12,1:4`.
     on: Option<String>,
     back: Option<String>,
     newest: Option<String>,
@@ -54,15 +55,15 @@ pub(super) struct Question {
 
 #[derive(Debug, Serialize)]
 pub(super) struct Answer {
-    /// The oldest first.
+    /// Oldest first.
     records: Vec<Shown>,
     before: String,
     after: String,
     looked_at: usize,
     skipped: i64,
-    /// Partitions that nobody leads now: their records are missing here, and `before` and `after` keep their places.
+    /// Partitions without a leader. Their records are missing, and their offsets in the cursors are unchanged.
     unserved: Vec<i32>,
-    /// There is nothing more this way now.
+    /// There are currently no more records in this direction.
     last: bool,
 }
 
@@ -79,20 +80,20 @@ struct Shown {
     note: Option<String>,
 }
 
-/// Bytes as text or, where they are none, in base64; of large ones the beginning.
+/// A possibly truncated key or value, as text if it is UTF-8 and otherwise as base64.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Text {
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
-    /// Of the whole.
+    /// The size in bytes before truncation.
     size: usize,
     cut: bool,
-    /// As JSON, if it was written with a schema that can be had.
+    /// The JSON form, if the data is schema-encoded and the schema is available.
     #[serde(skip_serializing_if = "Option::is_none")]
     decoded: Option<Box<Text>>,
-    /// Why not.
+    /// The reason why decoding failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     unreadable: Option<String>,
 }
@@ -126,7 +127,7 @@ async fn read_page(
         Question { newest: Some(places), partition, .. } => {
             let mut places = read_places(places)?;
             if partition.is_none() {
-                // The topic may have got more of them since.
+                // Partitions may have been added since the previous page.
                 for one in topics::partitions(cluster, &[&topic]).await? {
                     places.entry(one.partition).or_insert(0);
                 }
@@ -187,14 +188,14 @@ async fn read_page(
     })
 }
 
-/// Nothing of what is not there as a whole.
+/// Returns the bytes of a field, or empty bytes if it is null or truncated.
 fn whole_of(part: Option<&Part>) -> Bytes {
     let whole = part.filter(|part| part.beginning.len() == part.size);
     whole.map(|part| part.beginning.clone()).unwrap_or_default()
 }
 
-/// A whole key or value, as it is or (`key.json`, `value.json`) as its schema says: browsers keep it, and run nothing
-/// of it.
+/// Serves a complete key or value, either raw or decoded with its schema (`key.json`, `value.json`). It is sent as an
+/// attachment so that browsers never execute it.
 pub(super) async fn part(
     visitor: Visitor,
     State(schemas): State<Arc<Schemas>>,
@@ -249,7 +250,7 @@ fn write_places(places: &BTreeMap<i32, i64>) -> String {
 }
 
 impl Shown {
-    /// Key and value go through `text`, in this order.
+    /// Calls `text` for the key and then for the value.
     fn new(record: Record, mut text: impl FnMut(Option<Part>) -> Option<Text>) -> Self {
         Self {
             partition: record.partition,
@@ -285,7 +286,7 @@ impl From<Part> for Text {
         let cut = beginning.len() < size;
         let text = match std::str::from_utf8(&beginning) {
             Ok(text) => Some(text),
-            // The cut went through a character.
+            // The truncation split a character.
             Err(error) if cut && error.error_len().is_none() => {
                 beginning.get(..error.valid_up_to()).and_then(|text| std::str::from_utf8(text).ok())
             }

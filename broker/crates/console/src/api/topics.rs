@@ -1,4 +1,4 @@
-//! Topics.
+//! Lists, describes, creates and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::ApiError;
 use crate::visitor::{Editor, Visitor};
 
-/// More are not shown at a time: nobody reads them.
+/// The page size of the topic list.
 const TOPICS_MAX: usize = 200;
 
 #[derive(Debug, Default, Deserialize)]
@@ -24,7 +24,7 @@ pub(super) struct Which {
 
 #[derive(Debug, Serialize)]
 pub(super) struct Topics {
-    /// Of those that are looked for, from `from` on.
+    /// The matching topics, starting at index `from`.
     topics: Vec<TopicListing>,
     matching: usize,
     all: usize,

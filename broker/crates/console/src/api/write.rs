@@ -1,4 +1,4 @@
-//! Writing a record by hand, in the form in which `barnabas consume -o json` shows one.
+//! Produces one record from the web console, in the format of `barnabas consume -o json`.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::limits;
 use crate::limits::{BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
 use crate::visitor::{Editor, Visitor};
 
-/// For how long it is tried.
+/// The total time for producing the record, including retries.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Serialize)]
@@ -30,8 +30,7 @@ pub(super) struct Written {
     offset: Option<i64>,
 }
 
-/// # Errors
-/// It is no record, or one whose bytes a schema would have to make.
+/// Parses a record. Fails if the JSON is not a valid record or refers to a schema.
 fn read(said: &Value) -> Result<JsonRecord<'_>, String> {
     let record = JsonRecord::deserialize(said).map_err(|error| error.to_string())?;
     if record.key_schema.is_some() || record.value_schema.is_some() {

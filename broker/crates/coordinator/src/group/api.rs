@@ -1,9 +1,8 @@
-//! What the handlers call: a request goes in, its response comes out, whatever happens.
+//! The group coordinator's entry points for request handlers. Every request gets a response, including on errors.
 //!
-//! Checks that need no group (empty ids, timeouts out of bounds) are made here; differences
-//! between versions that the machine does not care about are evened out here, on the way in and
-//! on the way out. Topics are resolved and requests authorised before. What only one of the newer protocols has is
-//! beside that: `consumer/api.rs`, `streams/api.rs`, `share/api.rs`.
+//! This layer does the checks that need no group (empty IDs, timeout bounds) and hides version differences from the
+//! state machine. Handlers resolve topics and authorize requests first. Protocol-specific entry points are in
+//! `consumer/api.rs`, `streams/api.rs` and `share/api.rs`.
 
 use protocol_codec::messages::{
     delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,
@@ -23,8 +22,7 @@ use crate::runtime::owned::owned_str;
 use crate::runtime::{Reply, parked};
 
 impl GroupCoordinator {
-    /// Joins a member, or has it wait for the others. `member_id_suffix` is random text (a UUID)
-    /// for the id of a new member.
+    /// Handles JoinGroup, which may wait for the other members. `member_id_suffix` is a UUID for a new member's ID.
     pub async fn join_group(
         &self,
         version: i16,
@@ -33,7 +31,7 @@ impl GroupCoordinator {
         mut request: join_group::Request,
     ) -> join_group::Response {
         if version == 0 {
-            // There was one timeout for both then.
+            // Version 0 has no separate rebalance timeout.
             request.rebalance_timeout_ms = request.session_timeout_ms;
         }
         let config = self.config();
@@ -43,7 +41,7 @@ impl GroupCoordinator {
         } else if !session_bounds.contains(&request.session_timeout_ms) {
             join_error(request.member_id, ErrorCode::InvalidSessionTimeout)
         } else {
-            // What waits for the others keeps nothing of its frame.
+            // Copy the ID, so that a long wait does not keep the request frame in memory.
             let group_id = owned_str(&request.group_id);
             let join = Box::new(Join { request, version, client, member_id_suffix });
             let waiter = self.submit(&group_id, |token| Event::Join(token, join));
@@ -58,7 +56,7 @@ impl GroupCoordinator {
         response
     }
 
-    /// Hands in the leader's assignment, or waits for it.
+    /// Handles SyncGroup: stores the leader's assignment, or waits for it.
     pub async fn sync_group(
         &self,
         version: i16,
@@ -81,7 +79,7 @@ impl GroupCoordinator {
         sync_group::Response { error_code: error.into(), ..Default::default() }
     }
 
-    /// Has a group of a newer protocol answer a heartbeat, which waits for the assignor if that is at work for it.
+    /// Submits a heartbeat of a KIP-848 style group. The response may wait for a running assignor.
     pub(super) async fn beat(
         &self,
         group_id: StrBytes,
@@ -90,7 +88,7 @@ impl GroupCoordinator {
     ) -> Reply<Answer> {
         let waiter = self.submit(&group_id, event);
         if matches!(waiter, Err(ErrorCode::CoordinatorNotAvailable)) {
-            // The member lives, though nothing can be written for it now.
+            // Keep the member's session alive although the log accepts no writes.
             let id = group_id.clone();
             drop(self.ask(&group_id, |token| Event::Heard { token, group_id: id, member_id }));
         }
@@ -106,7 +104,7 @@ impl GroupCoordinator {
             let waiter = self.ask(&group_id, |token| Event::Heartbeat(token, request));
             match parked(waiter).await {
                 Ok(Answer::Heartbeat(response)) => return response,
-                // The group is being loaded: the member is as good as alive.
+                // Treat the member as alive while the group is loading.
                 Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
                 other => unexpected(other),
             }
@@ -114,7 +112,7 @@ impl GroupCoordinator {
         heartbeat::Response { error_code: error.into(), ..Default::default() }
     }
 
-    /// Before version 3 one member leaves, by a field of its own.
+    /// Handles LeaveGroup. Before version 3, a top-level field names the single member.
     pub async fn leave_group(
         &self,
         version: i16,
@@ -142,17 +140,17 @@ impl GroupCoordinator {
         leave_group::Response { error_code, ..Default::default() }
     }
 
-    /// Commits offsets. The topics carry names and ids; unknown ones are not among them.
+    /// Handles OffsetCommit. Each topic must exist and have both its name and its ID set.
     pub async fn offset_commit(
         &self,
         version: i16,
         request: offset_commit::Request,
     ) -> offset_commit::Response {
         let group_id = request.group_id.clone();
-        // Kept for the case that no answer comes: every partition gets the error then.
+        // Keep the partitions for an error response.
         let asked = offset_commit::Request { topics: request.topics.clone(), ..Default::default() };
         let waiter = self.submit(&group_id, |token| Event::OffsetCommit(token, version, request));
-        // What was written stays, and a client that commits again says the same once more.
+        // A timeout is safe here: the record may still be written, but a retried commit is idempotent.
         let answer = timeout(self.config().offsets_commit_timeout, parked(waiter)).await;
         match answer.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
             Ok(Answer::OffsetCommit(response)) => response,
@@ -160,8 +158,10 @@ impl GroupCoordinator {
         }
     }
 
-    /// Commits offsets as part of a producer's transaction. They count when that is committed. An error:
-    /// its coordinator is to be asked first whether the transaction goes on.
+    /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
+    ///
+    /// # Errors
+    /// The caller must first verify with the transaction coordinator that the transaction is ongoing.
     pub async fn txn_offset_commit(
         &self,
         commit: TxnCommit,
@@ -177,7 +177,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Ends a producer's transaction in one partition of `__consumer_offsets`.
+    /// Writes a transaction marker to one partition of `__consumer_offsets`.
     pub fn end_transaction(
         &self,
         partition: i32,
@@ -186,7 +186,7 @@ impl GroupCoordinator {
         self.submit_to(partition, |token| Event::EndTransaction(token, end))
     }
 
-    /// Fetches the offsets of several groups; one answer for each, in the order of the request.
+    /// Handles OffsetFetch. Returns one result per group, in request order.
     pub async fn offset_fetch(
         &self,
         groups: Vec<OffsetFetch>,
@@ -202,7 +202,7 @@ impl GroupCoordinator {
             responses.push(match parked(waiter).await {
                 Ok(Answer::OffsetFetch(response)) => response,
                 other => {
-                    // Consumers before 3.9 do not try again after COORDINATOR_NOT_AVAILABLE here.
+                    // Consumers before 3.9 do not retry OffsetFetch after COORDINATOR_NOT_AVAILABLE.
                     let error = match unexpected(other) {
                         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
                         error => error,
@@ -219,6 +219,7 @@ impl GroupCoordinator {
         responses
     }
 
+    /// Handles OffsetDelete.
     pub async fn offset_delete(&self, request: offset_delete::Request) -> offset_delete::Response {
         if request.group_id.is_empty() {
             return offsets::delete::error_response(ErrorCode::InvalidGroupId);
@@ -245,7 +246,7 @@ impl GroupCoordinator {
         self.describe_each(group_ids, event, described).await
     }
 
-    /// Has each group described by its machine.
+    /// Describes each group through its shard, in request order.
     pub(super) async fn describe_each<D: Described>(
         &self,
         group_ids: Vec<StrBytes>,
@@ -268,7 +269,7 @@ impl GroupCoordinator {
         groups
     }
 
-    /// The groups of all partitions that this broker leads.
+    /// Lists the groups in all partitions that this broker leads.
     pub async fn list_groups(&self) -> list_groups::Response {
         let error = |error: ErrorCode| list_groups::Response {
             error_code: error.into(),
@@ -290,7 +291,7 @@ impl GroupCoordinator {
         list_groups::Response { groups, ..Default::default() }
     }
 
-    /// Deletes groups, each of which is named once.
+    /// Deletes groups. `group_ids` must not contain duplicates.
     pub async fn delete_groups(
         &self,
         group_ids: Vec<StrBytes>,
@@ -312,7 +313,7 @@ impl GroupCoordinator {
     }
 }
 
-/// The error of a reply that is not the answer asked for.
+/// Returns the error code for a failed reply or a response of the wrong type.
 pub(super) fn unexpected(reply: Reply<Answer>) -> ErrorCode {
     match reply {
         Err(error) => error,

@@ -1,13 +1,12 @@
-//! Who of a group gets which partitions, for the protocols in which the broker decides that.
+//! Server-side partition assignors (KIP-848, KIP-932).
 //!
-//! Pure functions: the same [`Group`] gets the same [`Assignment`], whatever broker computes it. An
-//! assignor keeps with a member what it has, as far as its rules allow; a member whose partitions do
-//! not change gets the very `Arc` back that it brought.
+//! Assignors are pure: the same [`GroupSpec`] gives the same [`Assignment`] on every broker. They are as sticky as
+//! their rules allow, and a member whose partitions are unchanged gets its original `Arc` back.
 //!
-//! - [`uniform`]: everybody as many partitions as the others
-//! - [`range`]: everybody the same numbers of every topic
-//! - [`simple`]: members may share a partition
-//! - [`holder`], [`even`]: what they have in common
+//! - [`uniform`]: balances the number of partitions per member
+//! - [`range`]: gives a member the same partition numbers of every topic
+//! - [`simple`]: lets members share partitions
+//! - [`member_assignment`], [`even`]: shared code
 
 mod even;
 mod holder;
@@ -23,23 +22,23 @@ use std::sync::Arc;
 use broker_config::groups::Assignor;
 use protocol_codec::{StrBytes, Uuid};
 
-/// Partitions by the id of their topic; no topic without partitions.
+/// Partitions by topic ID. No topic has an empty set.
 pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// Member id -> partitions. Each member of the group is in it.
+/// Partitions by member ID, with an entry for every member.
 pub type Assignment = BTreeMap<StrBytes, Arc<Partitions>>;
 
-/// What an assignor knows of a group.
+/// The input of an assignor.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
     /// By member id.
     pub members: BTreeMap<StrBytes, Member>,
-    /// At least those that members are subscribed to. One that is missing here has no partitions.
+    /// The subscribed topics, and possibly others. A missing topic has no partitions.
     pub topics: BTreeMap<Uuid, Topic>,
 }
 
 impl Group {
-    /// What all members are subscribed to; `None` if that differs from one to another.
+    /// Returns the subscribed topics, or `None` if the members' subscriptions differ.
     fn common_topics(&self) -> Option<BTreeMap<Uuid, &Topic>> {
         let mut subscriptions = self.members.values().map(|member| &member.topics);
         let first = subscriptions.next()?;
@@ -48,24 +47,25 @@ impl Group {
     }
 }
 
+/// A member as an assignor sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
     /// `group.instance.id` of a static member.
     pub instance_id: Option<StrBytes>,
     pub rack: Option<StrBytes>,
-    /// The topics that it is subscribed to. Members with equal subscriptions had better share one.
+    /// The subscribed topics. Members with equal subscriptions should share the `Arc`.
     pub topics: Arc<BTreeSet<Uuid>>,
-    /// What it was assigned last; nothing for a new one.
+    /// The previous target assignment. Empty for a new member.
     pub assigned: Arc<Partitions>,
 }
 
+/// A topic as an assignor sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topic {
-    /// It has the partitions from 0 up to this, exclusive.
     pub partition_count: i32,
-    /// The racks in which each partition has replicas; empty if no member has a rack.
+    /// The racks of each partition's replicas. Empty if no member has a rack.
     pub racks: Vec<BTreeSet<StrBytes>>,
-    /// Partitions that nobody may get yet.
+    /// Partitions that must not be assigned yet.
     pub withheld: BTreeSet<i32>,
 }
 
@@ -99,7 +99,7 @@ impl Assign for Assignor {
     }
 }
 
-/// The member's partitions as they were if they are the same, so that nothing is held twice.
+/// Returns `partitions`, reusing the member's `Arc` if they are unchanged.
 fn keep(member: &Member, partitions: Partitions) -> Arc<Partitions> {
     if *member.assigned == partitions { member.assigned.clone() } else { Arc::new(partitions) }
 }

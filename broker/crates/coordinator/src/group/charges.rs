@@ -70,7 +70,7 @@ impl Charges {
         Ok(())
     }
 
-    /// Reserves what a new assignment of `bytes` needs beyond the previous one.
+    /// Reserves the growth from the previous assignment to a new one of `bytes`.
     ///
     /// # Errors
     /// As for [`admit`](Self::admit).

@@ -1,16 +1,16 @@
 //! The classic group protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup).
 //!
-//! [`group::ClassicGroup`] holds one group and answers questions about it; each operation has its
-//! own file with free functions over `(Context, ClassicGroup)`:
+//! [`group::ClassicGroup`] holds the state of one group. Each operation has its own file of free functions over
+//! `(Context, ClassicGroup)`:
 //!
-//! - [`join`]: who becomes a member, and when
-//! - [`rebalance`]: from the first joining member to the new generation
-//! - [`sync`]: the leader's assignment, written and handed out
-//! - [`heartbeat`], [`leave`], [`session`]: staying, going, being given up on
-//! - [`static_members`]: coming back under the same `group.instance.id`
+//! - [`join`]: admitting members
+//! - [`rebalance`]: the join phase, up to the new generation
+//! - [`sync`]: storing and distributing the leader's assignment
+//! - [`heartbeat`], [`leave`], [`session`]: renewing, ending and expiring sessions
+//! - [`static_members`]: rejoining with the same `group.instance.id`
 //!
-//! What a record does not hold (who is joining, what waits) is changed by the operations
-//! themselves; what it does hold is changed by its replay, see [`group::ClassicGroup::replay`].
+//! Operations change transient state, such as pending requests, directly. Persistent state changes through
+//! [`group::ClassicGroup::replay`].
 
 pub(super) mod group;
 pub(super) mod heartbeat;

@@ -1,14 +1,12 @@
-//! The consumer group protocol of KIP-848: members say what they read, the broker assigns.
+//! The consumer group protocol (KIP-848), in which the coordinator assigns partitions. Builds on [`super::modern`].
 //!
-//! What it has in common with the other newer protocols is in [`super::modern`]; this is its own:
-//!
-//! - [`protocol`]: what it adds to them
-//! - [`group`]: patterns, and partitions that have one owner; [`member`]: what a member says of itself
-//! - [`heartbeat`]: joining and staying
-//! - [`assigning`]: on what an assignment rests, and what members are answered
-//! - [`classic`]: members that still speak the classic protocol; [`conversion`]: groups that change theirs
-//! - [`describe`]: what administrators see; [`api`]: what the handlers call
-//! - [`record`]: what is written; [`replay`]: what that says
+//! - [`protocol`]: the hooks for the shared code
+//! - [`group`]: regex subscriptions and partition ownership; [`member`]: member metadata
+//! - [`heartbeat`]: ConsumerGroupHeartbeat
+//! - [`assigning`]: assignor input and heartbeat responses
+//! - [`classic`]: members that still use the classic protocol; [`conversion`]: online upgrade and downgrade
+//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`record`], [`replay`]: writing and replaying records
 
 mod api;
 pub(super) mod assigning;

@@ -1,5 +1,4 @@
-//! What an operation on one group may touch besides the group: the clock's reading, the limits,
-//! the timers, and the outcome that it adds to.
+//! The context of an operation on one group: the time, config, timers and the event's outcome.
 
 use std::sync::Arc;
 
@@ -19,14 +18,14 @@ use super::timer::{TimerKey, Timers};
 use crate::group::metrics::GroupEvent;
 use crate::runtime::machine::MachineRecord as _;
 
-/// More than a batch with one offset can have: its group, its topic and its metadata are strings.
+/// An upper bound on the size of a batch with one offset, whose group, topic and metadata are bounded strings.
 const OFFSET_BYTES_MAX: usize = 4 * STRING_BYTES_MAX;
 
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
-    /// Topics, brokers and settings, as the machine knows them.
+    /// The latest metadata image that the state machine has applied.
     pub(super) image: &'a Arc<MetadataImage>,
     pub(super) timers: &'a mut Timers,
     pub(super) charges: &'a mut Charges,
@@ -34,12 +33,12 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Counts what has happened so many times, for metrics.
+    /// Adds `times` to the metric of `event`.
     pub(super) fn count(&self, event: GroupEvent, times: usize) {
         self.config.metrics.note(event, times);
     }
 
-    /// The member has to be heard of within `timeout_ms` from now.
+    /// Sets the member's session to expire in `timeout_ms`.
     pub(super) fn set_session(
         &mut self,
         group_id: &StrBytes,
@@ -63,7 +62,7 @@ impl Context<'_> {
         self.timers.set(key, self.now.ms.saturating_add(i64::from(delay_ms.max(0))));
     }
 
-    /// Writes the group with the assignments that its members have.
+    /// Writes the group with its current assignments.
     pub(super) fn write_group(&mut self, group: &ClassicGroup) {
         self.out.records.push(group_record(group));
     }
@@ -73,7 +72,7 @@ impl Context<'_> {
         group_record(group).batch_size() <= self.config.record_bytes_max
     }
 
-    /// Whether the log takes the record of an offset: always, unless `message.max.bytes` is small.
+    /// Returns whether an offset record fits in a batch. It always does unless `message.max.bytes` is small.
     pub(super) fn takes_offset(&self, record: &Record) -> bool {
         let max = self.config.record_bytes_max;
         max >= OFFSET_BYTES_MAX || record.batch_size() <= max
@@ -107,7 +106,7 @@ impl Context<'_> {
         self.out.reply(token, Answer::Heartbeat(response));
     }
 
-    /// A SyncGroup that succeeds: the member's part of the generation's assignment.
+    /// Completes a SyncGroup with the member's assignment.
     pub(super) fn reply_assignment(
         &mut self,
         token: Token,
@@ -123,8 +122,8 @@ impl Context<'_> {
         self.out.reply(token, Answer::Sync(response));
     }
 
-    /// Answers whatever a removed member still waits for: it is not known any more. A client
-    /// that is alive joins again as a new member.
+    /// Cancels a removed member's session and fails its pending requests with `UNKNOWN_MEMBER_ID`. A live client
+    /// rejoins as a new member.
     pub(super) fn dismiss(&mut self, group_id: &StrBytes, mut member: Member) {
         self.cancel_session(group_id, &member.id);
         if let Some(token) = member.awaiting_join.take() {

@@ -1,4 +1,4 @@
-//! DescribeGroups, ListGroups and DeleteGroups: the administrator's view.
+//! DescribeGroups, ListGroups and DeleteGroups.
 
 use controller::MetadataImage;
 use protocol_codec::messages::delete_groups::DeletableGroupResult;
@@ -10,10 +10,10 @@ use super::GroupConfig;
 use super::classic::state::GroupState;
 use super::kind::Group;
 
-/// First version that tells an unknown group by an error (KIP-1043).
+/// The first version that returns an error for an unknown group (KIP-1043).
 const VERSION_GROUP_ID_NOT_FOUND: i16 = 6;
 
-/// An unknown group is `Dead`; since version 6 it is an error as well.
+/// Describes a group. An unknown group has the state `Dead` and, since version 6, an error.
 ///
 /// Older versions describe every group as a classic group, so that old monitoring tools see its members. Clients that
 /// send version 6 know about group types, and rely on the error to tell them apart.
@@ -34,7 +34,7 @@ pub(super) fn describe(
         Some(Group::Share(group)) => return group.describe_as_classic(image),
         None => return describe_unknown(group_id, version, "not found"),
     };
-    // Metadata and protocol are those of the generation: without one there are none to show.
+    // The protocol and member metadata belong to a generation, so only a stable group shows them.
     let protocol = group.protocol.clone().filter(|_| group.is_in(GroupState::Stable));
     DescribedGroup {
         group_id: group_id.clone(),
@@ -70,7 +70,7 @@ pub(super) fn list<'g>(groups: impl Iterator<Item = &'g Group>) -> Vec<ListedGro
         .collect()
 }
 
-/// Whether a group may be deleted: it must be there and have no members.
+/// Checks that a group exists and has no members.
 pub(super) fn may_delete(group: Option<&Group>) -> ErrorCode {
     group.map_or(ErrorCode::GroupIdNotFound, Group::may_delete)
 }

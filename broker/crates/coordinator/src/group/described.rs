@@ -1,4 +1,4 @@
-//! What the descriptions of groups have in common, whatever protocol they are of.
+//! Code shared by the describe APIs of all group types.
 
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 use protocol_codec::data::{
@@ -12,17 +12,21 @@ use protocol_codec::{ErrorCode, StrBytes};
 /// The version of the consumer protocol's structures that every tool reads.
 const CONSUMER_PROTOCOL_VERSION: i16 = 0;
 
+/// The `DescribedGroup` of any describe API.
 pub trait Described: Sized {
-    /// Of a group that is not shown.
+    /// Builds an error entry.
     fn refused(group_id: StrBytes, error: ErrorCode) -> Self;
-    /// The same, with Kafka's words for it.
+    /// Builds an error entry with a message.
     fn because(group_id: StrBytes, error: ErrorCode, message: &str) -> Self;
+    /// Returns the group ID.
     fn group_id(&self) -> &StrBytes;
+    /// Returns whether the entry has no error.
     fn is_shown(&self) -> bool;
+    /// Sets the bit field of the operations that the client may perform (KIP-430).
     fn set_authorized_operations(&mut self, operations: i32);
 }
 
-/// A member of a newer protocol in the words of the classic one, which is all that older tools know.
+/// Builds the DescribeGroups entry of a member of a KIP-848 style group, for older tools.
 pub fn classic_member(
     member_id: &StrBytes,
     (client_id, client_host): (&StrBytes, &StrBytes),
@@ -36,7 +40,7 @@ pub fn classic_member(
         member_id: member_id.clone(),
         client_id: client_id.clone(),
         client_host: client_host.clone(),
-        // Names and numbers that have been in a request fit.
+        // Encoding cannot fail, because the values came from requests.
         member_metadata: encode_with_version(&subscription, version).unwrap_or_default(),
         member_assignment: encode_with_version(&assignment, version).unwrap_or_default(),
         ..Default::default()

@@ -1,9 +1,8 @@
-//! What goes into the group state machine and what comes out of it.
+//! The events and responses of the group state machine.
 //!
-//! Everything that the machine may not find out by itself is in the event: the client's address,
-//! a fresh member id (randomness), the token under which the answer is awaited. A token is
-//! answered exactly once, by the event that brought it or by a later one: a JoinGroup waits for
-//! the others to join, a SyncGroup for the leader's assignment.
+//! An event carries all nondeterministic input: the client's address, a random member ID suffix, and the request's
+//! token. Each token gets exactly one response, possibly from a later event: JoinGroup waits for the other members, and
+//! SyncGroup for the leader's assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +26,7 @@ use super::share::states::{Begun, Deletion, StatesError};
 use super::streams;
 pub use crate::runtime::{Now, Token};
 
-/// Who sent a JoinGroup or a heartbeat of a newer protocol.
+/// The client that sent a JoinGroup or a KIP-848 style heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Client {
     /// The request header's client id; empty if there was none.
@@ -36,32 +35,33 @@ pub struct Client {
     pub host: StrBytes,
 }
 
-/// A deleted topic: offsets that were committed for this id, or for no id, go with it.
+/// A deleted topic. Offsets committed with this topic ID, or without one, are deleted too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
     pub name: StrBytes,
     pub id: Uuid,
 }
 
+/// A JoinGroup request and its context.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Join {
     pub request: join_group::Request,
     pub version: i16,
     pub client: Client,
-    /// Random part (a UUID's text) of the member id, should a new member need one.
+    /// The UUID that ends the member ID, if a new member needs one.
     pub member_id_suffix: StrBytes,
 }
 
-/// Everything that can happen to a shard. Time passing is [`crate::coordinator::StateMachine::on_time`].
+/// An input of the group state machine. Timers use [`crate::coordinator::StateMachine::on_time`] instead.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     Join(Token, Box<Join>),
     Sync(Token, sync_group::Request),
     Heartbeat(Token, heartbeat::Request),
     Leave(Token, leave_group::Request),
-    /// Topics carry name and id; unknown ones were answered before. The version decides errors.
+    /// Topics have both name and ID, and unknown topics are already rejected. The version selects the error codes.
     OffsetCommit(Token, i16, offset_commit::Request),
-    /// Topics carry the name, and the id if the client asked by id.
+    /// Topics have a name, and an ID if the client sent one.
     OffsetFetch(Token, OffsetFetch),
     OffsetDelete(Token, offset_delete::Request),
     DescribeGroups(Token, i16, Vec<StrBytes>),
@@ -79,33 +79,33 @@ pub enum Event {
     DescribeStreams(Token, Vec<StrBytes>),
     ShareHeartbeat(Token, Box<share::heartbeat::Beat>),
     DescribeShares(Token, Vec<StrBytes>),
-    /// In which partitions a share group has state; for who is to change that, only while it has no members.
+    /// Reads a share group's partition metadata. With `is_change`, the group must be empty.
     ShareStates {
         token: Token,
         group_id: StrBytes,
         is_change: bool,
     },
-    /// A share group has no state any more in these topics.
+    /// Records the deletion of a share group's state for these topics.
     ForgetShares(Token, StrBytes, Vec<Uuid>, Deletion),
     /// An operator is about to reset a share group's start offsets in these partitions.
     RaiseShareEpoch(Token, StrBytes, BTreeSet<(Uuid, i32)>),
-    /// An operator has let a share group begin in these partitions.
+    /// Records that an offset reset has initialized these share partitions.
     BeginShares(Token, StrBytes, Vec<Begun>),
-    /// An order has been done; `None` if it could not be.
+    /// A background task finished. `result` is `None` if it failed.
     Solved {
         group_id: StrBytes,
         epoch: i32,
         solution: Option<Solution>,
     },
-    /// Offsets that count when a producer's transaction is committed.
+    /// Offsets that take effect when the producer's transaction commits.
     TxnOffsetCommit(Token, TxnCommit),
     EndTransaction(Token, EndTransaction),
     TopicsDeleted(Vec<DeletedTopic>),
 }
 
 impl Event {
-    /// Whether its records are replayed right when they are written, as groups of the newer protocols have it; those
-    /// of the others are when the event ends.
+    /// Returns whether the event's records are replayed as they are written, as KIP-848 style groups do. Other records
+    /// are replayed at the end of the event.
     pub(super) fn is_replayed_when_written(&self, groups: &BTreeMap<StrBytes, Group>) -> bool {
         match self {
             Event::ConsumerHeartbeat(..)
@@ -115,7 +115,7 @@ impl Event {
             | Event::RaiseShareEpoch(..)
             | Event::BeginShares(..)
             | Event::Solved { .. } => true,
-            // Of a member that still speaks the classic protocol, or by an administrator.
+            // In a KIP-848 style group, this comes from a classic member or an admin client.
             Event::Leave(_, request) => {
                 groups.get(&request.group_id).is_some_and(|group| group.classic().is_none())
             }
@@ -140,37 +140,38 @@ impl Event {
     }
 }
 
-/// A commit within a transaction. Topics carry name and id; unknown ones were answered before.
+/// A transactional offset commit. Topics have both name and ID, and unknown topics are already rejected.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TxnCommit {
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// Of TxnOffsetCommit; it decides errors.
+    /// The TxnOffsetCommit version, which selects the error codes.
     pub version: i16,
     pub verification: Verification,
     pub request: offset_commit::Request,
 }
 
-/// One group of an OffsetFetch request, by whatever version it came.
+/// One group of an OffsetFetch request, independent of the version.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct OffsetFetch {
     pub group_id: StrBytes,
     /// `None`: all topics that the group has committed offsets for.
     pub topics: Option<Vec<offset_fetch::OffsetFetchRequestTopics>>,
-    /// Offsets that an open transaction may change are an error.
+    /// Whether partitions with a pending transactional offset get `UNSTABLE_OFFSET_COMMIT`.
     pub require_stable: bool,
-    /// The member that fetches, if it says so, and its epoch.
+    /// The member ID, if the client sent one.
     pub member_id: Option<StrBytes>,
     pub member_epoch: i32,
 }
 
-/// The answer to a heartbeat of a streams group, with the internal topics that are to be made.
+/// A StreamsGroupHeartbeat response and the internal topics to create.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct StreamsAnswer {
     pub response: streams_group_heartbeat::Response,
     pub missing: Vec<TopicInfo>,
 }
 
+/// The response of the group state machine to an [`Event`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     Join(Box<join_group::Response>),
@@ -178,7 +179,7 @@ pub enum Answer {
     Heartbeat(heartbeat::Response),
     Leave(leave_group::Response),
     OffsetCommit(offset_commit::Response),
-    /// The transaction's coordinator is to be asked first, and the same again while this holds.
+    /// The caller must verify the transaction with its coordinator and then retry with this guard.
     Unverified(VerificationGuard),
     OffsetFetch(offset_fetch::OffsetFetchResponseGroup),
     OffsetDelete(offset_delete::Response),
@@ -191,10 +192,11 @@ pub enum Answer {
     DescribeStreams(Vec<streams_group_describe::DescribedGroup>),
     ShareHeartbeat(share_group_heartbeat::Response),
     DescribeShares(Vec<share_group_describe::DescribedGroup>),
-    /// The epoch of the group, and its states.
+    /// The group epoch and the group's share partitions.
     ShareStates(Result<(i32, States), StatesError>),
-    /// Or why its producer may not end it any more.
+    /// Fails if the marker is fenced or a duplicate.
     TransactionEnded(Result<(), ErrorCode>),
 }
 
+/// The outcome of one event of the group state machine.
 pub type Outcome = crate::runtime::Outcome<Record, Answer, Order>;

@@ -1,4 +1,4 @@
-//! Following the metadata: which groups are coordinated here, and whose offsets go.
+//! Applies metadata changes: leadership of `__consumer_offsets` partitions, and topic deletions.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use super::GroupCoordinator;
 use super::event::{DeletedTopic, Event};
 
 impl GroupCoordinator {
-    /// Takes over what the metadata says, as the broker of this id. To be called for every delta,
-    /// after the replicas have followed it. Does not wait for anything.
+    /// Applies a metadata delta on broker `node_id`, without blocking. Call it for every delta, after the replicas have
+    /// applied it.
     pub fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
         self.follow_leaders(delta, image, node_id);
         let gone = delta.topics_deleted.iter().filter(|(_, topic)| &*topic.name != OFFSETS_TOPIC);
@@ -52,7 +52,7 @@ mod tests {
             self.coordinator.apply(&delta, &self.image, HERE);
         }
 
-        /// What a request about a group in this partition is told at once.
+        /// Returns the immediate error of a request for a group in this partition.
         fn told(&self, partition: i32) -> ErrorCode {
             let mut ids = (0..).map(|n| format!("group-{n}"));
             let id = ids.find(|id| self.coordinator.partition_for(id) == partition).unwrap();

@@ -1,4 +1,4 @@
-//! A group of any kind, as all see it that do not speak its protocol: offsets, lists, descriptions, deletion.
+//! The protocol-independent interface of a group, for offsets, listing, describing and deletion.
 
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -14,7 +14,7 @@ use super::share::group::{Share, ShareGroup};
 use super::streams;
 use super::streams::group::{Streams, StreamsGroup};
 
-/// The groups of one partition of `__consumer_offsets` are of these kinds; an id has one at a time.
+/// A group of any type. A group ID has one type at a time.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Group {
     Classic(ClassicGroup),
@@ -23,7 +23,7 @@ pub(crate) enum Group {
     Share(ShareGroup),
 }
 
-/// How the groups of a newer protocol are found among all.
+/// Converts between [`Group`] and the groups of one KIP-848 style protocol.
 pub(super) trait Kind: Protocol {
     fn of(group: &Group) -> Option<&ModernGroup<Self>>;
     fn of_mut(group: &mut Group) -> Option<&mut ModernGroup<Self>>;
@@ -51,7 +51,7 @@ macro_rules! kinds {
 kinds!(Consumer, Streams, Share);
 
 impl Group {
-    /// A group that is only there, because it has offsets.
+    /// Creates a simple group, which exists only to hold offsets.
     pub(crate) fn simple(id: &StrBytes) -> Self {
         Group::Classic(ClassicGroup::new(id))
     }
@@ -63,7 +63,7 @@ impl Group {
         }
     }
 
-    /// The group as a classic one, which it is from now on.
+    /// Returns the classic group, replacing a group of any other type with an empty one.
     pub(crate) fn become_classic(&mut self) -> &mut ClassicGroup {
         if !matches!(self, Group::Classic(_)) {
             *self = Group::simple(self.id());
@@ -90,7 +90,7 @@ impl Group {
         }
     }
 
-    /// The kind, as ListGroups names it.
+    /// Returns the group type as ListGroups reports it.
     pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Group::Classic(_) => "classic",
@@ -100,7 +100,7 @@ impl Group {
         }
     }
 
-    /// The state, as clients and metrics name it.
+    /// Returns the state name for clients and metrics.
     pub(crate) fn state_name(&self) -> &'static str {
         match self {
             Group::Classic(group) => group.state.name(),
@@ -110,7 +110,7 @@ impl Group {
         }
     }
 
-    /// What the members do together; empty if nobody has said so yet.
+    /// Returns the protocol type, which is empty for a simple group.
     pub(crate) fn protocol_type(&self) -> StrBytes {
         match self {
             Group::Classic(group) => group.protocol_type.clone().unwrap_or_default(),
@@ -140,24 +140,23 @@ impl Group {
         lacks_assignment && self.member_count() > 0
     }
 
-    /// Nobody is in it and nobody is expected.
+    /// Returns whether the group has neither members nor pending members, so that it may expire.
     pub(crate) fn is_idle(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_idle(),
             Group::Consumer(group) => group.members.is_empty(),
             Group::Streams(group) => group.members.is_empty(),
-            // Where it is in its partitions is worth keeping: its members may come once a year.
+            // Share groups never expire, because their share partition state must survive long idle periods.
             Group::Share(_) => false,
         }
     }
 
-    /// Whether a group of a newer protocol may begin in its place. Whoever has only been given an id to join with
-    /// joins that one.
+    /// Returns whether a KIP-848 style group may replace this one. Pending members then join the new group.
     pub(crate) fn gives_way(&self) -> bool {
         matches!(self, Group::Classic(group) if group.is_in(GroupState::Empty))
     }
 
-    /// Whether the group reads this topic now, as far as it is known.
+    /// Returns whether the group is known or assumed to subscribe to `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
@@ -167,7 +166,7 @@ impl Group {
         }
     }
 
-    /// Whether it may be deleted: it must have no members.
+    /// Returns `NON_EMPTY_GROUP` if the group cannot be deleted yet.
     pub(crate) fn may_delete(&self) -> ErrorCode {
         match self {
             Group::Classic(group) if !group.is_in(GroupState::Empty) => ErrorCode::NonEmptyGroup,
@@ -181,7 +180,7 @@ impl Group {
         }
     }
 
-    /// Whether offsets of topics that it does not read may be deleted while it runs.
+    /// Returns whether OffsetDelete may remove offsets of unsubscribed topics in the group's current state.
     pub(crate) fn may_delete_offsets(&self) -> bool {
         match self {
             Group::Classic(group) => {
@@ -191,8 +190,8 @@ impl Group {
         }
     }
 
-    /// Whether it is known which offsets are in use. Not while a group rebalances, nor while it has members
-    /// whose subscription is not known.
+    /// Returns whether the offsets in use are known. They are not during a classic rebalance or with unknown
+    /// subscriptions.
     pub(crate) fn may_expire_offsets(&self) -> bool {
         match self {
             Group::Classic(group) => {
@@ -207,8 +206,8 @@ impl Group {
         }
     }
 
-    /// Since when it has no members, in milliseconds since the epoch; `None` if it has some, never had any, or
-    /// it is not known.
+    /// Returns when the group became empty, in milliseconds since the epoch. Returns `None` if it has members, never
+    /// had any, or the time is unknown.
     pub(crate) fn empty_since_ms(&self) -> Option<i64> {
         match self {
             Group::Classic(group) => {
@@ -221,7 +220,7 @@ impl Group {
         }
     }
 
-    /// What removes the group from the log.
+    /// Returns the tombstones that delete the group.
     pub(crate) fn tombstones(&self) -> Vec<Record> {
         match self {
             Group::Classic(group) => vec![Record::group(&group.id, None)],

@@ -1,9 +1,9 @@
-//! The groups of one partition of `__consumer_offsets`: see [`crate::coordinator::machine`].
+//! The group state machine for one partition of `__consumer_offsets`. See [`crate::coordinator::machine`].
 //!
-//! Invariants, checked after every event in debug builds: those of each group
-//! ([`super::classic::group`]); every offset has its group; every group with members has timers.
+//! Invariants, checked after every event in debug builds: those of each group ([`super::classic::group`]), every offset
+//! has a group, and every group with members has timers.
 
-/// What an operation on a group may touch, out of the machine's parts.
+/// Builds a `Context` from the machine's fields, leaving `groups` available for borrowing.
 macro_rules! context {
     ($machine:ident, $now:expr, $out:expr) => {
         $crate::group::context::Context {
@@ -56,16 +56,17 @@ use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
 use crate::runtime::{Limits, StateMachine};
 
+/// The groups and offsets of one partition of `__consumer_offsets`.
 #[derive(Debug)]
 pub struct Machine {
     config: Arc<GroupConfig>,
-    /// Of topics, brokers and settings no group asks anybody.
+    /// The only source of topics, brokers and configs for the groups.
     image: Arc<MetadataImage>,
-    /// Ordered, as the offsets are: the same events make the same records, in every run.
+    /// Ordered, like the offsets, so that the same events always produce the same records.
     groups: BTreeMap<StrBytes, Group>,
     offsets: Offsets,
     producers: Producers,
-    /// Transactions that are about to begin here.
+    /// Transactions that are being verified before their first commit in this partition.
     verifications: Verifications,
     timers: Timers,
     charges: Charges,
@@ -119,7 +120,7 @@ impl StateMachine for Machine {
                 self.group_entry(&key.group);
                 self.offsets.commit_pending((producer_id, producer_epoch), &key, &value);
             }
-            // No transaction writes these: they count at once.
+            // Transactions never write these records, so they take effect immediately.
             Record::Offset { value: None, .. } | Record::Group { .. } | Record::Modern { .. } => {
                 self.replay(&record);
             }
@@ -145,7 +146,7 @@ impl StateMachine for Machine {
         }
     }
 
-    /// The members found in the log have a session timeout from now to show that they live.
+    /// Starts a full session timeout for every loaded member.
     fn on_loaded(&mut self, now: Now) -> Outcome {
         let mut out = Outcome::default();
         let mut ctx = context!(self, now, &mut out);
@@ -321,7 +322,7 @@ impl Machine {
         }
     }
 
-    /// The group of an offset, made now if it is not there yet.
+    /// Returns a group, creating a simple group if it is missing.
     fn group_entry(&mut self, group_id: &StrBytes) -> &mut Group {
         self.groups.entry(owned_str(group_id)).or_insert_with_key(Group::simple)
     }
@@ -339,12 +340,12 @@ impl Machine {
         let has_offsets = self.offsets.group(group_id).is_some()
             || self.offsets.pending_of(group_id).next().is_some();
         if has_offsets {
-            // It changes its kind, and its offsets stay.
+            // The group is changing its type and keeps its offsets.
             self.group_entry(group_id);
         }
     }
 
-    /// Ends the timers of members of the newer protocols.
+    /// Cancels the member timers of a KIP-848 style group.
     fn forget_members<'a>(
         &mut self,
         group_id: &StrBytes,
@@ -366,7 +367,7 @@ impl Machine {
         }
     }
 
-    /// Ends every event: replays the records it made (from `replayed` on), arms the clean-up.
+    /// Ends an event: replays its records from index `replayed` on, and schedules the cleanup.
     fn finish(&mut self, now: Now, out: Outcome, replayed: usize) -> Outcome {
         for record in out.records.iter().skip(replayed) {
             self.replay(record);

@@ -1,5 +1,5 @@
-//! What the group coordinator has and does: Kafka's `group-coordinator-metrics` and `GroupMetadataManager`, by the names
-//! that the JMX exporter gives them.
+//! Group coordinator metrics: Kafka's `group-coordinator-metrics` and `GroupMetadataManager`, under their JMX exporter
+//! names.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,22 +7,22 @@ use std::time::Instant;
 use broker_common::prometheus::exposition::Exposition;
 use broker_common::prometheus::recent::Recent;
 
-/// What the coordinator counts where it does it. The place of its names in [`COUNTED`].
+/// An event that the group coordinator counts. The discriminant indexes [`COUNTED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupEvent {
-    /// All members of a classic group have their assignment.
+    /// All members of a classic group have received their assignment.
     ClassicRebalance,
-    /// Who gets what of a group with members is another question.
+    /// A non-empty consumer group needs a new assignment.
     ConsumerRebalance,
     ShareRebalance,
     StreamsRebalance,
     OffsetCommit,
     OffsetExpiration,
-    /// By an administrator.
+    /// An administrator has deleted an offset.
     OffsetDeletion,
 }
 
-/// The names of a rate and of a count, and what they tell.
+/// The name and help text of a rate and of its count.
 type Names = [(&'static str, &'static str); 2];
 
 macro_rules! counted {
@@ -50,7 +50,7 @@ const COUNTED: [Names; 7] = [
     counted!("offset_deletion", "Offsets deleted by administrators"),
 ];
 
-/// What has happened since the node started, whatever partitions it has coordinated meanwhile.
+/// Event counts since startup, across all partitions that this node has coordinated.
 #[derive(Debug)]
 pub struct GroupMetrics([Recent; COUNTED.len()]);
 
@@ -62,12 +62,14 @@ impl Default for GroupMetrics {
 }
 
 impl GroupMetrics {
+    /// Counts `times` occurrences of `event`.
     pub fn note(&self, event: GroupEvent, times: usize) {
         if let Some(count) = self.0.get(event as usize) {
             count.add(times as u64);
         }
     }
 
+    /// Writes the rate and count of each event.
     pub fn collect(&self, now: Instant, out: &mut Exposition) {
         for ([rate, total], count) in COUNTED.iter().zip(&self.0) {
             out.gauge(rate.0, rate.1, &[], count.per_second(now));
@@ -76,7 +78,7 @@ impl GroupMetrics {
     }
 }
 
-/// The groups of a protocol: its name, that of their number, and the states that they can be in.
+/// A group protocol: its name, the name of its group count metric, and its possible states.
 #[derive(Debug, Clone, Copy)]
 pub struct Protocol {
     pub name: &'static str,
@@ -84,7 +86,7 @@ pub struct Protocol {
     pub states: &'static [&'static str],
 }
 
-/// How many groups there are of each protocol in each state, and how many offsets they have.
+/// The number of groups by protocol and state, and their total number of offsets.
 #[derive(Debug, Default)]
 pub struct GroupGauges {
     groups: BTreeMap<(&'static str, &'static str), usize>,
@@ -92,11 +94,13 @@ pub struct GroupGauges {
 }
 
 impl GroupGauges {
+    /// Counts one group and its offsets.
     pub fn add(&mut self, protocol: &'static str, state: &'static str, offsets: usize) {
         *self.groups.entry((protocol, state)).or_default() += 1;
         self.offsets += offsets;
     }
 
+    /// Writes the group counts for `protocols`, and the offset count.
     pub fn collect(&self, protocols: &[Protocol], out: &mut Exposition) {
         let count = |protocol, state| self.groups.get(&(protocol, state)).copied().unwrap_or(0);
         for Protocol { name, metric, states } in protocols {
@@ -119,7 +123,7 @@ impl GroupGauges {
         }
     }
 
-    /// The older names, which Kafka too has kept for classic groups.
+    /// Writes the legacy metrics that Kafka still has for classic groups.
     fn collect_classic(&self, out: &mut Exposition) {
         let of = |state| self.groups.get(&("classic", state)).copied().unwrap_or(0);
         let states = [
@@ -143,7 +147,7 @@ impl GroupGauges {
     }
 }
 
-/// How many partitions of its topic a coordinator serves, and how many it has yet to load.
+/// Writes the number of a coordinator's active and loading partitions.
 pub fn coordinated(out: &mut Exposition, name: &'static str, active: usize, loading: usize) {
     for (state, partitions) in [("active", active), ("loading", loading)] {
         let help = "Partitions of the coordinator's topic that this node leads.";

@@ -1,18 +1,18 @@
-//! The newer group protocols: the broker decides who gets what, and each member is led to its part by its heartbeats,
-//! one epoch after the other. What a protocol adds to that is with it: [`super::consumer`], [`super::streams`],
-//! [`super::share`].
+//! Code shared by the KIP-848 style protocols: [`super::consumer`], [`super::streams`] and [`super::share`].
 //!
-//! - [`group`]: one group; [`state`]: where it is
-//! - [`protocol`]: what a protocol says for itself
-//! - [`joining`]: whom a heartbeat is of; static members come back under a new member id
-//! - [`assigning`]: asking the assignor, and leading members to what it has said
-//! - [`leaving`]: going, and being given up on
-//! - [`committing`]: who may commit and fetch offsets
-//! - [`replay`]: what records change
-//! - [`progress`]: one member on its way: it gives up what others get, then takes what is free
-//! - [`epochs`]: the group's epochs, and which epoch a member may name
-//! - [`topics`]: what a group reads, and by what its members notice that this has changed
-//! - [`refusal`]: why a heartbeat is refused, in words that clients show
+//! The coordinator computes a target assignment, and each member converges on it through heartbeats, epoch by epoch.
+//!
+//! - [`group`]: the state of one group; [`state`]: its state names
+//! - [`protocol`]: the hooks that each protocol implements
+//! - [`joining`]: identifying the sender of a heartbeat and replacing static members
+//! - [`assigning`]: running the assignor and responding to heartbeats
+//! - [`leaving`]: leaving and expiration
+//! - [`committing`]: validation of offset commits and fetches
+//! - [`replay`]: applying records
+//! - [`reconciliation`]: moving one member to its target assignment
+//! - [`epochs`]: group and member epochs
+//! - [`topics`]: subscribed topics and the hash that detects their changes
+//! - [`refusal`]: errors with messages for clients
 
 pub(super) mod assigning;
 pub(super) mod committing;

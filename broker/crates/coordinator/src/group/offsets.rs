@@ -1,8 +1,7 @@
-//! Committed offsets: by group, topic and partition.
+//! Committed offsets by group, topic and partition.
 //!
-//! Changed only by the replay of a record. An offset implies its group: one that is committed
-//! without membership makes a simple group (empty, without protocol type). So does one of a transaction
-//! that is still open ([`pending`]): the group is there for as long as that is.
+//! Only record replay changes them. Every offset has a group: a commit without membership creates a simple group, which
+//! is empty and has no protocol type. A [`pending`] offset also keeps its group alive until the transaction ends.
 
 pub(super) mod commit;
 pub(super) mod delete;
@@ -23,9 +22,9 @@ use super::size;
 use crate::runtime::budget::Size;
 use crate::runtime::owned::owned_str;
 
-/// "No offset" in answers.
+/// "No offset" in responses.
 pub(super) const INVALID_OFFSET: i64 = -1;
-/// "Unknown leader epoch", in records and answers.
+/// "Unknown leader epoch" in records and responses.
 pub(super) const NO_LEADER_EPOCH: i32 = -1;
 /// "No explicit expiry", in records; also "default retention" in OffsetCommit requests.
 pub(super) const NO_EXPIRY: i64 = -1;
@@ -37,12 +36,12 @@ pub(crate) struct CommittedOffset {
     pub(crate) metadata: StrBytes,
     /// Milliseconds since the epoch.
     pub(crate) commit_timestamp_ms: i64,
-    /// Milliseconds since the epoch, or [`NO_EXPIRY`]: only clients before OffsetCommit 5 ask.
+    /// Milliseconds since the epoch, or [`NO_EXPIRY`]. Only OffsetCommit before version 5 sets it.
     pub(crate) expire_timestamp_ms: i64,
-    /// Zero if it was committed without.
+    /// Zero if the commit had no topic ID.
     pub(crate) topic_id: Uuid,
-    /// Its number among the commits of the log. Of two for a partition the later one counts, also if the
-    /// earlier one, in a transaction, comes true after it.
+    /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
+    /// it.
     number: u64,
 }
 
@@ -59,8 +58,8 @@ impl CommittedOffset {
         }
     }
 
-    /// Whether it was committed for this very topic, as far as both sides know the id: an offset
-    /// of a deleted topic says nothing about one that was created again under the name.
+    /// Returns whether the offset belongs to this topic ID, or either ID is unknown. An offset of a deleted topic does
+    /// not apply to a recreated one.
     pub(crate) fn is_for(&self, topic_id: Uuid) -> bool {
         self.topic_id == Uuid::ZERO || topic_id == Uuid::ZERO || self.topic_id == topic_id
     }
@@ -69,14 +68,14 @@ impl CommittedOffset {
 pub(crate) type TopicOffsets = BTreeMap<i32, CommittedOffset>;
 pub(crate) type GroupOffsets = BTreeMap<StrBytes, TopicOffsets>;
 
-/// No group and no topic is kept without an offset.
+/// The committed and pending offsets of one partition of `__consumer_offsets`. Empty maps are removed.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Offsets {
     by_group: BTreeMap<StrBytes, GroupOffsets>,
     pending: PendingOffsets,
     /// The size of each group's committed and pending offsets. Measuring it after every commit would take too long.
     sizes: BTreeMap<StrBytes, Size>,
-    /// Commits that have been replayed.
+    /// The number of commits replayed.
     commits: u64,
 }
 
@@ -104,22 +103,22 @@ impl Offsets {
         committed.chain(self.pending_of(group_id).map(|place| self.pending_size(place))).sum()
     }
 
-    /// Where open transactions have offsets of a group.
+    /// Returns the keys of a group's pending transactional offsets.
     pub(crate) fn pending_of<'o>(&'o self, group_id: &'o str) -> impl Iterator<Item = &'o Place> {
         self.pending.of_group(group_id)
     }
 
-    /// Whether a transaction of this producer, in this very epoch, has offsets here.
+    /// Returns whether this producer has pending offsets with exactly this epoch.
     pub(crate) fn has_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.pending.is_open(producer_id, producer_epoch)
     }
 
-    /// Where open transactions have offsets.
+    /// Returns the keys of all pending transactional offsets.
     pub(crate) fn pending(&self) -> impl Iterator<Item = &Place> {
         self.pending.places()
     }
 
-    /// A producer whose open transaction has an offset for this place.
+    /// Returns a producer that has a pending offset for `key`.
     pub(crate) fn holder(&self, place: &Place) -> Option<i64> {
         self.pending.holder(place)
     }
@@ -128,7 +127,7 @@ impl Offsets {
         self.pending.at(place).next().is_some()
     }
 
-    /// Every offset of a place: the one that counts, and those of open transactions.
+    /// Returns the committed and the pending offsets for `key`.
     pub(crate) fn at(&self, place: &Place) -> impl Iterator<Item = &CommittedOffset> {
         let (group_id, topic, partition) = place;
         let committed = self.by_group.get(group_id).and_then(|topics| topics.get(topic));
@@ -136,13 +135,13 @@ impl Offsets {
         committed.into_iter().chain(self.pending.at(place))
     }
 
-    /// Replays a commit that counts at once.
+    /// Replays a non-transactional commit.
     pub(crate) fn commit(&mut self, key: &OffsetCommitKey, value: &OffsetCommitValue) {
         let offset = self.next(value);
         self.put(&key.group, &key.topic, key.partition, offset);
     }
 
-    /// Replays a commit of a producer's transaction: of its id and epoch.
+    /// Replays a transactional commit. `producer` is the producer ID and epoch.
     pub(crate) fn commit_pending(
         &mut self,
         producer: (i64, i16),
@@ -159,7 +158,7 @@ impl Offsets {
         self.resize(&key.group, replaced.as_ref().map_or(Size::ZERO, size), added);
     }
 
-    /// Replays a tombstone: what open transactions have there goes too.
+    /// Replays a tombstone, which also removes pending offsets for the key.
     pub(crate) fn delete(&mut self, key: &OffsetCommitKey) {
         let OffsetCommitKey { group, topic, partition } = key;
         let place = (group.clone(), topic.clone(), *partition);
@@ -213,7 +212,7 @@ impl Offsets {
         CommittedOffset::from_record(record, self.commits)
     }
 
-    /// Group and topic id are copied only when they are new. An offset that was committed later stays.
+    /// Stores an offset unless a later commit exists. Copies the group ID and topic name only if they are new.
     fn put(
         &mut self,
         group_id: &StrBytes,

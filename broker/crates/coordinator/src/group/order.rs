@@ -1,8 +1,7 @@
-//! What a machine has others do: compute who gets what, so that a large group holds up no other one, and tell share
-//! coordinators of a group.
+//! Background tasks of the group state machine: assignors, regex resolution and share state initialization.
 //!
-//! An order carries all that it takes; its result comes back as an event. A partition that is loaded again orders
-//! again what it still lacks.
+//! They run outside the shard, so that a large group does not block others. A task carries all its input, and its
+//! result comes back as an event. A reloaded partition schedules any missing tasks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,37 +18,40 @@ use super::share::states::Errand;
 use super::streams::assignor as tasks;
 use crate::runtime::owned::owned_str;
 
+/// A task that a group has scheduled.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Order {
     pub group_id: StrBytes,
-    /// The group's epoch, as this is the question of.
+    /// The group epoch that the task's input belongs to.
     pub epoch: i32,
     pub question: Question,
 }
 
+/// The kind and input of a background task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
-    /// Which member gets which partitions.
+    /// Assigns partitions to members.
     Partitions(Assignor, Box<assignor::Group>),
-    /// Which member of a streams group runs which tasks.
+    /// Assigns tasks to the members of a streams group.
     Tasks(Box<tasks::Group>),
-    /// Which topics these expressions match, as far as a member that has each may see them.
+    /// Resolves each regex to the topics that its subscriber may describe.
     Topics { expressions: Vec<(StrBytes, Viewer)>, image: Arc<MetadataImage> },
-    /// Something that the coordinators of partitions are to be told of a share group.
+    /// Initializes share partitions at their share coordinators.
     Errand(Errand),
 }
 
-/// A client in whose place the broker looks at topics.
+/// The client whose ACLs apply when the broker resolves a regex subscription.
 #[derive(Debug, Clone)]
 pub struct Viewer(pub RequestContext);
 
 impl Viewer {
+    /// Copies the client's identity out of a request.
     pub fn new(context: &RequestContext) -> Self {
         let client_id = context.client_id.as_ref().map(owned_str);
         Self(RequestContext { client_id, ..context.clone() })
     }
 
-    /// The connection's number; a later one has a larger one.
+    /// Returns the connection number, which increases with each new connection.
     pub fn connection(&self) -> u64 {
         self.0.connection.id
     }
@@ -61,21 +63,22 @@ impl PartialEq for Viewer {
     }
 }
 
-/// The topics that an expression matches.
+/// The matching topics of each regex.
 pub type Matches = BTreeMap<StrBytes, BTreeSet<StrBytes>>;
 
+/// The result of a background task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Solution {
     Partitions(assignor::Assignment),
     Tasks(tasks::Assignment),
-    /// With the number of the metadata that they are of.
+    /// The matches and the version of the metadata that they are based on.
     Topics(Matches, i64),
-    /// The partitions whose coordinators know of the share group now.
+    /// The share partitions that were initialized.
     Begun(Vec<(Uuid, i32)>),
 }
 
 impl Question {
-    /// `sees`: whether a client may see a topic.
+    /// Runs a CPU-bound task. `may_describe` returns whether a client may describe a topic.
     pub fn solve(self, sees: impl Fn(&Viewer, &str) -> bool) -> Solution {
         match self {
             Question::Partitions(assignor, group) => Solution::Partitions(assignor.assign(&group)),
@@ -92,7 +95,7 @@ impl Question {
                 let version = i64::try_from(image.last_applied.index).unwrap_or(i64::MAX);
                 Solution::Topics(matches.collect(), version)
             }
-            // It waits for others, and is done by who takes the orders.
+            // This task needs network I/O, so the caller runs it asynchronously.
             Question::Errand(_) => Solution::Begun(Vec::new()),
         }
     }

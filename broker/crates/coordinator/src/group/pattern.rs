@@ -1,7 +1,7 @@
-//! Which topics subscriptions by a pattern mean.
+//! Resolves regex subscriptions to topic names, in time linear in the total length of the names.
 //!
-//! As in Kafka the whole name has to match, and internal topics match like any others: what a member may
-//! not describe is left out by who asks. The time this takes is linear in all names together.
+//! As in Kafka, the whole name must match and internal topics are included. The caller removes the topics that the
+//! member may not describe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use broker_common::pattern::Pattern;
 use protocol_codec::StrBytes;
 
-/// The topics that each expression matches. One that makes no sense matches none: a heartbeat with it was
-/// refused, but a log may have it that somebody else wrote.
+/// Returns the topics that each expression matches. An invalid expression matches none: heartbeats reject it, but a log
+/// written by Kafka may contain it.
 pub fn resolve<'a>(
     expressions: impl IntoIterator<Item = StrBytes>,
     topics: impl IntoIterator<Item = &'a Arc<str>>,

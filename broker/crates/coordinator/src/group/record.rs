@@ -1,9 +1,8 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
-//! A record's key starts with an `int16` that says what it is (0 and 1: a committed offset,
-//! 2: a classic group, from 3 on: something of a group of the newer protocols), its value with an
-//! `int16` that is the version of the value's schema. A record without a value is a tombstone. Types that
-//! are not known here, of a later release, are passed over.
+//! A key starts with an `int16` record type: 0 and 1 are offsets, 2 is a classic group, and 3 and above belong to
+//! KIP-848 style groups. A value starts with its `int16` schema version. A record without a value is a tombstone.
+//! Unknown types from later releases are skipped.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
@@ -23,18 +22,19 @@ pub(super) const STRING_BYTES_MAX: usize = i16::MAX as usize;
 const GROUP_VALUE_VERSION: i16 = 3;
 /// Version of the offset value that Kafka 4.4 writes, with the topic's id.
 const OFFSET_VALUE_VERSION: i16 = 4;
-/// Version of all values of the newer protocols.
+/// Version of all values of KIP-848 style groups.
 const MODERN_VALUE_VERSION: i16 = 0;
 /// The only version of the offset value that holds an expiry of its own.
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
+/// A record of `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
     /// A committed offset, or its tombstone.
     Offset { key: OffsetCommitKey, value: Option<OffsetCommitValue> },
     /// A generation of a classic group, or the group's tombstone.
     Group { key: GroupMetadataKey, value: Option<GroupMetadataValue> },
-    /// Something of a group of the newer protocols, or its tombstone. Key and value are of one type.
+    /// A record or tombstone of a KIP-848 style group. The key and value have the same record type.
     Modern { key: Key, value: Option<Value> },
 }
 
@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(Record::decode(key, None).unwrap(), Some(record));
         let newer = Record::decode(Bytes::from_static(b"\0\x03\0\x01g"), None).unwrap().unwrap();
         assert_eq!(newer.encode().unwrap(), (Bytes::from_static(b"\0\x03\0\x01g"), None));
-        // Of no release that is known.
+        // An unknown record type.
         assert_eq!(Record::decode(Bytes::from_static(b"\0\x63"), None).unwrap(), None);
         assert!(Record::decode(Bytes::from_static(b"\0\x02\0\x09g"), None).is_err());
     }

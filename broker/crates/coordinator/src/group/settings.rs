@@ -1,4 +1,4 @@
-//! How often members of a group are to be heard of: the group's own settings (config resource GROUP), or the broker's.
+//! The effective configs of a group: its own (config resource `GROUP`), or else the broker's.
 
 pub(super) mod streams;
 
@@ -26,7 +26,7 @@ pub(super) fn assignment_interval_ms<P: Protocol>(ctx: &Context<'_>, group_id: &
     of_all.and_then(|ms| ms.parse().ok()).unwrap_or(ms)
 }
 
-/// What is set for this very group.
+/// Returns the numeric value of a config that is set on this group.
 fn own(ctx: &Context<'_>, group_id: &StrBytes, name: &str) -> Option<i32> {
     own_text(ctx, group_id, name)?.parse().ok()
 }
@@ -40,7 +40,7 @@ fn own_text(ctx: &Context<'_>, group_id: &StrBytes, name: &str) -> Option<Arc<st
 pub(super) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.consumer;
     let own = own(ctx, group_id, SESSION_TIMEOUT);
-    // The broker's bounds may have moved since it was set.
+    // The broker's bounds may have changed since the group config was set.
     own.map_or(config.session_timeout_ms, |ms| {
         ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
     })
@@ -57,7 +57,7 @@ pub(super) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i
     })
 }
 
-/// The same of a share group.
+/// Returns the session timeout of a share group.
 pub(super) fn share_session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.share;
     let own = own(ctx, group_id, "share.session.timeout.ms");

@@ -1,15 +1,14 @@
-//! Share groups (KIP-932): who is a member, and whose turn it is with which partitions. Members may have the same
-//! ones, so nobody has to give anything up before another gets it. What happens to records is with the partitions'
-//! leaders: [`crate::share`].
+//! Membership and assignment of share groups (KIP-932). Builds on [`super::modern`].
 //!
-//! What they have in common with the other newer protocols is in [`super::modern`]; this is their own:
+//! Members may share partitions, so an assignment needs no revocation. Partition leaders manage record delivery; see
+//! [`crate::share`].
 //!
-//! - [`protocol`]: what they add to them
-//! - [`group`]: the partitions in which they have state; [`states`]: that begins before anybody fetches from them
-//! - [`heartbeat`]: a member joins, stays or leaves
-//! - [`assigning`]: on what an assignment rests, and what members are answered
-//! - [`describe`]: what administrators see; [`api`]: what the handlers call
-//! - [`record`]: what is written; [`replay`]: what that says
+//! - [`protocol`]: the hooks for the shared code
+//! - [`group`]: the group's share partitions; [`states`]: their initialization before the first fetch
+//! - [`heartbeat`]: ShareGroupHeartbeat
+//! - [`assigning`]: assignor input and heartbeat responses
+//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`record`], [`replay`]: writing and replaying records
 
 mod api;
 pub(super) mod assigning;

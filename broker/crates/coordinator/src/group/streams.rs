@@ -1,16 +1,15 @@
-//! The streams group protocol (KIP-1071): applications of Kafka Streams say what they are made of, the broker makes the
-//! topics that they need and says who runs which tasks.
+//! The streams group protocol (KIP-1071). Builds on [`super::modern`].
 //!
-//! What it has in common with the other newer protocols is in [`super::modern`]; this is its own:
+//! A Kafka Streams application sends its topology, and the broker creates the internal topics and assigns the tasks.
 //!
-//! - [`protocol`]: what it adds to them
-//! - [`group`]: a topology, and tasks in several roles; [`member`]: what a member says of itself
-//! - [`heartbeat`]: joining, staying and leaving
-//! - [`topology`]: what an application comes to in this cluster
-//! - [`assigning`]: on what an assignment rests, and what members are answered; [`assignor`]: who runs what
-//! - [`endpoints`]: who is to be asked for which state
-//! - [`describe`]: what administrators see; [`api`]: what the handlers call
-//! - [`record`]: what is written; [`replay`]: what that says
+//! - [`protocol`]: the hooks for the shared code
+//! - [`group`]: the topology and task ownership; [`member`]: member metadata
+//! - [`heartbeat`]: StreamsGroupHeartbeat
+//! - [`topology`]: task counts and internal topics
+//! - [`assigning`]: assignor input and heartbeat responses; [`assignor`]: the task assignor
+//! - [`endpoints`]: partitions by endpoint, for interactive queries
+//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`record`], [`replay`]: writing and replaying records
 
 mod api;
 pub mod assigning;

@@ -1,7 +1,6 @@
-//! Which topics a consumer group reads, out of what its members say of themselves.
+//! Decodes the subscribed topics of a classic consumer group from its members' metadata.
 //!
-//! The consumer protocol's subscription is opaque to the rest of the coordinator; only expiry and
-//! deletion of offsets look into it.
+//! The metadata is otherwise opaque to the coordinator. Only offset expiration and deletion need it.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +10,7 @@ use protocol_codec::data::{ConsumerProtocolSubscription, decode_with_version};
 
 use crate::runtime::owned::owned_str;
 
-/// The topics of these subscriptions; `None` if one of them cannot be read.
+/// Returns the topics of these subscriptions, or `None` if one cannot be decoded.
 pub(super) fn topics_of(subscriptions: impl Iterator<Item = Bytes>) -> Option<BTreeSet<StrBytes>> {
     let mut topics = BTreeSet::new();
     for metadata in subscriptions {
@@ -20,7 +19,7 @@ pub(super) fn topics_of(subscriptions: impl Iterator<Item = Bytes>) -> Option<BT
     Some(topics)
 }
 
-/// Versions differ in what they append, so a newer one than is known can be read too.
+/// Newer versions only append fields, so unknown versions can be decoded too.
 fn read_subscription(metadata: Bytes) -> Option<ConsumerProtocolSubscription> {
     decode_with_version(metadata).ok().map(|(subscription, _)| subscription)
 }

@@ -1,6 +1,6 @@
-//! The shell around the machine: durability before answers, loading, failing, timers.
+//! Tests of the runtime around the group state machine: durability before responses, loading, failures and timers.
 //!
-//! Time is tokio's paused clock: it jumps when everything waits.
+//! They use Tokio's paused clock, which advances when all tasks are idle.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +58,7 @@ impl Rig {
 
     async fn until_loaded(&self) {
         while self.list().await.error_code == ErrorCode::CoordinatorLoadInProgress.code() {
-            // A load that failed is tried again after a while.
+            // A failed load is retried after a backoff.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -108,7 +108,7 @@ impl Rig {
         self.coordinator.sync_group(3, request).await
     }
 
-    /// A group of one member, stable.
+    /// Creates a stable group with one member.
     async fn stable_member(&self) -> join_group::Response {
         let refused = self.join("").await;
         assert_eq!(refused.error_code, ErrorCode::MemberIdRequired.code());
@@ -244,7 +244,7 @@ async fn what_comes_during_a_write_is_the_next_batch() {
     assert_eq!(rig.fetch().await, 4);
 }
 
-/// The record stays: a client that commits again only says the same once more.
+/// The record is still written, which is safe because a retried commit is idempotent.
 #[tokio::test(start_paused = true)]
 async fn an_offset_commit_is_awaited_as_long_as_configured() {
     let log = new_log();
@@ -306,7 +306,7 @@ async fn who_waits_to_join_is_told_when_leadership_goes() {
     assert_eq!(joined.error_code, ErrorCode::NotCoordinator.code());
 }
 
-/// By default the check comes every ten minutes.
+/// Overrides the check interval, which defaults to ten minutes.
 #[tokio::test(start_paused = true)]
 async fn offsets_are_kept_as_long_as_configured() {
     let overrides = ["offsets.retention.minutes=2", "offsets.retention.check.interval.ms=1000"];

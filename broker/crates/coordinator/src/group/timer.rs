@@ -1,4 +1,4 @@
-//! What the timers of groups are for.
+//! The timers of the group state machine.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,29 @@ use protocol_codec::StrBytes;
 
 use super::kind::Group;
 
-/// Setting a timer again moves it.
+/// Identifies a timer. Setting a key again replaces its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum TimerKey {
-    /// A member (joined, or only handed its id) must be heard of before this fires.
+    /// The session of a member or pending member expires.
     Session { group: StrBytes, member: StrBytes },
     /// The join phase of a group ends.
     Join { group: StrBytes },
-    /// Members that have joined must have sent their SyncGroup.
+    /// The deadline for SyncGroup after the join phase.
     Sync { group: StrBytes },
-    /// A member of a newer protocol must have given up what it was told to.
+    /// The deadline for a member of a KIP-848 style group to revoke partitions.
     Revocation { group: StrBytes, member: StrBytes },
-    /// A group of a newer protocol may have its next assignment.
+    /// The assignment delay of a KIP-848 style group ends.
     Assignment { group: StrBytes },
     /// The initial rebalance delay of a streams group ends.
     InitialRebalance { group: StrBytes },
-    /// What groups of the newer protocols rest on may have changed.
+    /// KIP-848 style groups must be re-evaluated after a metadata change.
     Refresh,
-    /// Offsets and empty groups are looked through for what has expired.
+    /// The periodic expiration of offsets and empty groups.
     Cleanup,
 }
 
 impl TimerKey {
-    /// The same as [`super::event::Event::is_replayed_when_written`] of what it leads to.
+    /// Like [`super::event::Event::is_replayed_when_written`], for the records that this timer causes.
     pub(super) fn is_replayed_when_written(&self, groups: &BTreeMap<StrBytes, Group>) -> bool {
         match self {
             TimerKey::Session { group, .. } => {

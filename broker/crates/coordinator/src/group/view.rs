@@ -1,4 +1,4 @@
-//! A look at the groups for metrics: as they are in memory, durable or not.
+//! A read-only view of the groups for metrics. It may include uncommitted changes.
 
 use protocol_codec::StrBytes;
 
@@ -9,7 +9,7 @@ use super::modern::state::State;
 use super::offsets::GroupOffsets;
 use crate::group::metrics::Protocol;
 
-/// Each kind of group, with the states that clients see it in.
+/// Each group type with its metric and its states.
 pub const PROTOCOLS: [Protocol; 4] = [
     Protocol {
         name: "classic",
@@ -49,7 +49,7 @@ pub const PROTOCOLS: [Protocol; 4] = [
     },
 ];
 
-/// One group. It is seen under its shard's lock: look quickly.
+/// A view of one group. It holds the shard's lock, so keep its use short.
 #[derive(Debug)]
 pub struct GroupView<'a> {
     group: &'a Group,
@@ -57,12 +57,12 @@ pub struct GroupView<'a> {
 }
 
 impl GroupCoordinator {
-    /// Shows `visit` every group that this broker coordinates.
+    /// Calls `visit` with every group that this broker coordinates.
     pub fn visit(&self, mut visit: impl FnMut(GroupView<'_>)) {
         self.visit_machines(|machine| machine.views().for_each(&mut visit));
     }
 
-    /// A producer whose open transaction has committed an offset of this partition for the group.
+    /// Returns a producer whose open transaction has a pending offset for this group and partition.
     pub fn holder(&self, group: &StrBytes, topic: &StrBytes, partition: i32) -> Option<i64> {
         let (place, mut holder) = ((group.clone(), topic.clone(), partition), None);
         self.visit_machines(|machine| {
@@ -77,29 +77,32 @@ impl<'a> GroupView<'a> {
         Self { group, offsets }
     }
 
+    /// Returns the group ID.
     pub fn id(&self) -> &str {
         self.group.id()
     }
 
-    /// The name of one of [`PROTOCOLS`].
+    /// Returns the name of one of [`PROTOCOLS`].
     pub fn protocol(&self) -> &'static str {
         self.group.type_name()
     }
 
-    /// One of those that its protocol has.
+    /// Returns the name of the group's state.
     pub fn state(&self) -> &'static str {
         self.group.state_name()
     }
 
+    /// Returns the number of members.
     pub fn member_count(&self) -> usize {
         self.group.member_count()
     }
 
+    /// Returns the number of committed offsets.
     pub fn offset_count(&self) -> usize {
         self.offsets.into_iter().flatten().map(|(_, partitions)| partitions.len()).sum()
     }
 
-    /// Topics with their partitions and committed offsets.
+    /// Returns each topic with its partitions and committed offsets.
     pub fn committed(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = (i32, i64)>)> {
         self.offsets.into_iter().flatten().map(|(topic, partitions)| {
             let offsets = partitions.iter().map(|(index, committed)| (*index, committed.offset));

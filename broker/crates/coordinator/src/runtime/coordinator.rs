@@ -1,8 +1,8 @@
-//! All shards of this broker: which partitions it leads, the one timer, loading.
+//! The coordinator runtime: this broker's shards, their loading and their shared timer.
 //!
-//! Leadership comes and goes by [`CoordinatorRuntime::elected`] and [`CoordinatorRuntime::resigned`]. The
-//! broker runs [`CoordinatorRuntime::run`] once, as the only task here. Where nothing lives nothing runs:
-//! the task sleeps until the earliest deadline of any shard, or for ever.
+//! [`CoordinatorRuntime::elected`] and [`CoordinatorRuntime::resigned`] report leadership changes.
+//! [`CoordinatorRuntime::run`] is the only task. It sleeps until the earliest deadline of any shard, so an idle
+//! coordinator uses no CPU.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,38 +21,39 @@ use super::partition_for;
 use super::shard::{Access, NEVER, Reply, Shard, ShardNumber};
 use super::shared::{Shared, Slot};
 
-/// Waits for a shard's answer, for as long as it takes: for others, for our disk. In Kafka
-/// `offsets.commit.timeout.ms` ends every such wait; an answer that is given up although its record stays
-/// would have the client do the same a second time, which only a commit of offsets bears.
+/// Waits without a timeout for a shard's reply, which may depend on other members or on the disk.
+///
+/// Kafka limits every such wait with `offsets.commit.timeout.ms`. A request that times out although its record is
+/// written makes the client repeat the operation, which is only safe for offset commits.
 pub async fn parked<A>(waiter: Result<oneshot::Receiver<Reply<A>>, ErrorCode>) -> Reply<A> {
-    // The shard answers everyone, also when it ends.
+    // A shard replies to every request, even when it closes.
     waiter?.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
 
-/// Reads both clocks; the shell's, so that tests have their own.
+/// Returns the current time. Tests supply their own clock.
 pub type CoordinatorClock = Arc<dyn Fn() -> Now + Send + Sync>;
 
-/// What a coordinator needs to know of its topic.
+/// The limits of a coordinator's internal topic.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// How many partitions the topic is created with.
+    /// The number of partitions that the topic is created with.
     pub partition_count: i32,
-    /// Largest batch that it takes.
+    /// The maximum batch size that the topic accepts.
     pub batch_bytes_max: usize,
 }
 
-/// What the machine of a partition wants done.
+/// A background task and the shard that scheduled it.
 #[derive(Debug, Clone)]
 pub struct Ordered<O> {
     pub partition: i32,
-    /// The leader epoch in which it was ordered.
+    /// The leader epoch in which the task was scheduled.
     pub epoch: i32,
-    /// Who ordered it. A partition that is loaded again orders again.
+    /// The shard that scheduled the task. A reloaded partition schedules its tasks again.
     pub shard: ShardNumber,
     pub order: O,
 }
 
-/// The coordinator of one internal topic, as far as this broker leads its partitions.
+/// Runs a state machine for each partition of an internal topic that this broker leads.
 pub struct CoordinatorRuntime<M: StateMachine> {
     shared: Arc<Shared<M>>,
     /// See [`CoordinatorRuntime::on_behalf_of`].
@@ -72,7 +73,7 @@ impl<M: StateMachine> fmt::Debug for CoordinatorRuntime<M> {
 }
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
-    /// A coordinator that leads nothing yet.
+    /// Creates a coordinator that leads no partitions.
     pub fn new(config: M::Config, log: Arc<dyn CoordinatorLog>, clock: CoordinatorClock) -> Self {
         Self { shared: Arc::new(Shared::new(config, log, clock)), requester: None }
     }
@@ -82,23 +83,24 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         Self { shared: Arc::clone(&self.shared), requester: Some(principal.clone()) }
     }
 
+    /// Returns the config of the state machines.
     pub fn config(&self) -> &M::Config {
         &self.shared.config
     }
 
-    /// How many partitions the topic has, once it exists; until then the configuration counts.
+    /// Sets the partition count of the existing topic. The configured count applies until then.
     pub fn set_partition_count(&self, count: i32) {
         if count > 0 {
             self.shared.partition_count.store(count, Ordering::Release);
         }
     }
 
-    /// The partition whose leader coordinates the id.
+    /// Returns the partition whose leader coordinates `id`.
     pub fn partition_for(&self, id: &str) -> i32 {
         partition_for(id, self.shared.partition_count.load(Ordering::Acquire))
     }
 
-    /// This broker leads the partition from `epoch` on: it is loaded.
+    /// Loads a partition that this broker leads as of `epoch`.
     pub fn elected(&self, partition: i32, epoch: i32) {
         let mut slots = self.shared.slots.write();
         match slots.get(&partition) {
@@ -109,7 +111,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         slots.insert(partition, Slot::Loading { epoch });
         drop(slots);
         if self.shared.log.is_empty(partition) {
-            // The first id of a new cluster need not wait.
+            // Skip the load queue, so that the first request in a new cluster does not have to retry.
             let machine = M::new(Arc::clone(&self.shared.config));
             self.shared.serve(partition, epoch, machine);
         } else {
@@ -117,7 +119,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
     }
 
-    /// This broker does not lead the partition any more; whoever waits is sent elsewhere.
+    /// Unloads a partition that this broker no longer leads. Pending requests get `NOT_COORDINATOR`.
     pub fn resigned(&self, partition: i32) {
         let slot = self.shared.slots.write().remove(&partition);
         if let Some(Slot::Active(shard)) = slot {
@@ -125,12 +127,12 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
     }
 
-    /// More replicas may be in sync: what was put off for want of them is done.
+    /// Resumes work that was deferred while a partition was under min ISR.
     pub fn replicas_changed(&self) {
         self.shared.wake.notify.notify_one();
     }
 
-    /// Tells every machine, and those that are loaded from now on.
+    /// Passes a metadata image to all state machines, including those loaded later.
     pub(crate) fn tell_metadata(&self, image: &Arc<MetadataImage>) {
         *self.shared.image.lock() = Arc::clone(image);
         for shard in self.shared.active_shards() {
@@ -138,28 +140,28 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
     }
 
-    /// Hands an event that nobody waits for to every shard.
+    /// Sends an event that has no reply to every shard.
     pub fn tell_all(&self, event: impl Fn() -> M::Event) {
         for shard in self.shared.active_shards() {
             shard.tell(self.shared.now(), event());
         }
     }
 
-    /// Shows `visit` the machine of every partition that this broker coordinates, in memory: durable or not.
+    /// Calls `visit` with each loaded state machine. The state may include uncommitted changes.
     pub fn visit_machines(&self, mut visit: impl FnMut(&M)) {
         for shard in self.shared.active_shards() {
             shard.visit(&mut visit);
         }
     }
 
-    /// How many partitions this broker coordinates, and how many it has yet to load.
+    /// Returns the numbers of active and loading partitions.
     pub fn partitions(&self) -> (usize, usize) {
         let slots = self.shared.slots.read();
         let active = slots.values().filter(|slot| matches!(slot, Slot::Active(_))).count();
         (active, slots.len() - active)
     }
 
-    /// Ends all shards; whoever waits is told to look for another coordinator.
+    /// Closes all shards. Pending requests get `NOT_COORDINATOR`.
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
         let slots = std::mem::take(&mut *self.shared.slots.write());
@@ -172,8 +174,9 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.shared.has_orders.notify_one();
     }
 
-    /// Waits for what the machines want done; nothing more comes after [`CoordinatorRuntime::stop`]. For
-    /// one task. Orders of a shard that ends are forgotten: who loads it next orders again.
+    /// Waits for background tasks, or returns none after [`CoordinatorRuntime::stop`]. Supports only one caller.
+    ///
+    /// The tasks of a closed shard are dropped. The next load of the partition schedules them again.
     pub async fn orders(&self) -> Vec<Ordered<M::Order>> {
         while !self.shared.is_stopped.load(Ordering::Acquire) {
             let shards = self.shared.active_shards();
@@ -191,19 +194,19 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         Vec::new()
     }
 
-    /// Hands an event that nobody waits for to this very shard, if it still serves.
+    /// Sends an event that has no reply to this shard instance, if it is still active.
     pub fn tell(&self, partition: i32, shard: ShardNumber, event: M::Event) {
         if let Some(shard) = self.shared.numbered(partition, shard) {
             shard.tell(self.shared.now(), event);
         }
     }
 
-    /// Whether the shard is there that ordered something; if not, nobody wants it any more.
+    /// Returns whether this shard instance is still active. If not, its tasks are obsolete.
     pub fn serves(&self, partition: i32, shard: ShardNumber) -> bool {
         self.shared.numbered(partition, shard).is_some()
     }
 
-    /// Hands an event that writes to the shard of a partition.
+    /// Submits an event that may write to the shard of `partition`.
     pub(crate) fn submit_to(
         &self,
         partition: i32,
@@ -213,7 +216,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         shard.submit(self.shared.now(), Access::Write, self.requester.clone(), event)
     }
 
-    /// Runs timers and loads until [`CoordinatorRuntime::stop`]. To be spawned once.
+    /// Runs timers and loads until [`CoordinatorRuntime::stop`]. Spawn it once.
     pub async fn run(self) {
         self.run_with(|load| drop(tokio::task::spawn_blocking(load))).await;
     }
@@ -242,7 +245,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
     }
 
-    /// Hands an event that may write to the shard of the id.
+    /// Submits an event that may write to the shard of `id`.
     pub(crate) fn submit(
         &self,
         id: &str,
@@ -251,7 +254,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.submit_to(self.partition_for(id), event)
     }
 
-    /// Hands an event that writes nothing to the shard of the id.
+    /// Submits a read-only event to the shard of `id`.
     pub(crate) fn ask(
         &self,
         id: &str,
@@ -261,7 +264,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         shard.submit(self.shared.now(), Access::Read, None, event)
     }
 
-    /// Hands an event that writes nothing to every shard; an error if one is still loading.
+    /// Submits a read-only event to every shard. Fails if a shard is still loading.
     pub fn ask_all(
         &self,
         event: impl Fn(Token) -> M::Event,

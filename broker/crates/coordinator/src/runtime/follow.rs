@@ -1,5 +1,5 @@
-//! Following the metadata: which partitions of the internal topic are led here, and what the machines have
-//! to know of topics, brokers and settings.
+//! Applies metadata changes to a coordinator: leadership of the internal topic's partitions, and changes to topics,
+//! brokers and configs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use protocol_codec::Uuid;
 use super::{CoordinatorRuntime, StateMachine};
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
-    /// Takes over what the metadata says, as the broker of this id. To be called for every delta,
-    /// after the replicas have followed it. Does not wait for anything.
+    /// Applies a metadata delta on the broker `node_id`, without blocking. Call it for every delta, after the replicas
+    /// have applied it.
     pub fn follow_leaders(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
         if concerns_machines(delta, image) {
             self.tell_metadata(image);
@@ -38,8 +38,8 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 }
 
-/// Whether a machine may have to know: topics with their partitions and where the replicas are, brokers,
-/// features, settings of groups, who may see what. Not who leads and who is in sync, which changes all the time.
+/// Returns whether a delta affects the state machines: topics, replica assignments, brokers, features, group or broker
+/// configs, or security. Leader and ISR changes are frequent and do not.
 fn concerns_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
     let has_moved = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
         let replicas = |image: &MetadataImage, partition| {

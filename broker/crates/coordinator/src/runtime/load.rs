@@ -1,4 +1,4 @@
-//! Loading a partition: its log, replayed from the start into a new machine.
+//! Loads a coordinator partition by replaying its log into a new state machine.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use protocol_codec::records::{
 use super::log::{CoordinatorLog, DECOMPRESSED_BATCH_BYTES_MAX, ReplayError};
 use super::machine::{MachineRecord, StateMachine};
 
-/// A machine in the state that the partition's log describes, and the number of records in it.
+/// Replays a partition and returns the state machine and the number of records.
 pub(super) fn load<M: StateMachine>(
     config: &Arc<M::Config>,
     log: &dyn CoordinatorLog,
@@ -53,11 +53,11 @@ impl<M: StateMachine> Loader<M> {
         }
     }
 
-    /// What a transaction committed counts from here on.
+    /// Applies a transaction marker. Committed records take effect at this point.
     fn end_transaction(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
         let marker = match EndTransactionMarker::from_batch(batch) {
             Ok(marker) => marker,
-            // Compaction empties the batch of a marker whose transaction left nothing behind.
+            // Compaction empties a marker's batch once no records of its transaction remain.
             Err(ControlError::NoRecord | ControlError::NotEndOfTransaction) => return Ok(()),
             Err(error) => return Err(ReplayError::Corrupt(error.to_string())),
         };

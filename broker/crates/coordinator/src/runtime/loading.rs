@@ -1,4 +1,4 @@
-//! Which partitions are loaded when: some at a time, by threads that may block, and again later if it fails.
+//! Schedules partition loads on a bounded number of blocking threads, and retries failed ones.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,18 +12,18 @@ use super::log::ReplayError;
 use super::machine::StateMachine;
 use super::shared::Shared;
 
-/// How long a partition that could not be loaded is left alone.
+/// The backoff after a failed load.
 const RELOAD_DELAY_MS: i64 = 10_000;
 
-/// Partitions that are loaded at a time.
+/// The maximum number of concurrent loads.
 const LOADERS_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Loads {
     pub(super) queue: VecDeque<(i32, i32)>,
-    /// Threads that load.
+    /// The number of running loader threads.
     pub(super) running: usize,
-    /// When partitions that failed are tried again.
+    /// Failed loads, as retry time, partition and leader epoch.
     pub(super) retry: VecDeque<(i64, i32, i32)>,
 }
 
@@ -33,7 +33,7 @@ impl<M: StateMachine> Shared<M> {
         self.wake.notify.notify_one();
     }
 
-    /// Starts threads for what there is to load.
+    /// Queues the retries that are due and starts loader threads.
     pub(super) fn start_loads(self: &Arc<Self>, spawn: &impl Fn(Box<dyn FnOnce() + Send>)) {
         let now = self.now();
         let mut loads = self.loads.lock();

@@ -1,35 +1,35 @@
-//! What the shards need of the partitions of their internal topic.
+//! The interface between coordinator shards and the partitions of their internal topic.
 
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use storage::EndTransaction;
 use thiserror::Error;
 
-/// What one compressed batch of the internal topic may grow to.
+/// The maximum decompressed size of one batch of an internal topic.
 pub const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Why a batch did not become durable. Its shard is dropped and loaded again.
+/// The reason why a batch was not committed. The shard is then unloaded and loaded again.
 #[derive(Debug, Clone, Error, PartialEq, Eq)]
 pub enum AppendError {
-    /// The broker does not lead the partition, or not in this epoch.
+    /// This broker is not the partition's leader in this epoch.
     #[error("this broker does not lead the partition in this epoch")]
     NotLeader,
-    /// Too few replicas, or they did not take it in time.
+    /// The ISR is too small, or replication timed out.
     #[error("the batch was not replicated in time")]
     NotReplicated,
-    /// The log takes no writes: disk full, directory offline.
+    /// The log rejects writes, for example because the disk is full or its directory is offline.
     #[error("the log cannot be written: {0}")]
     Storage(String),
-    /// Who wrote the batch has panicked: a defect.
+    /// The append was dropped without a result, because of a panic. This is a bug.
     #[error("it is unknown whether the batch was written")]
     Unanswered,
-    /// The coordinator itself failed before there was a batch: a defect.
+    /// The coordinator panicked before it built the batch. This is a bug.
     #[error("the coordinator has panicked")]
     Panicked,
 }
 
 impl AppendError {
-    /// What waiting clients are told: look the coordinator up again, or just try again.
+    /// Returns the error code for waiting clients, which makes them rediscover the coordinator or retry.
     pub(super) fn error_code(&self) -> ErrorCode {
         match self {
             AppendError::NotLeader
@@ -41,7 +41,7 @@ impl AppendError {
     }
 }
 
-/// Why a partition could not be loaded.
+/// The reason why a partition could not be loaded.
 #[derive(Debug, Clone, Error, PartialEq, Eq)]
 pub enum ReplayError {
     #[error("this broker does not lead the partition in this epoch")]
@@ -54,23 +54,22 @@ pub enum ReplayError {
     Panicked,
 }
 
-/// What a shard appends.
+/// The data that a shard appends.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Write {
-    /// A finished batch (base offset 0: the log assigns the real one).
+    /// An encoded batch with base offset 0. The log assigns the real offset.
     Batch(Bytes),
-    /// The end of a producer's transaction.
+    /// A transaction marker.
     End(EndTransaction),
 }
 
-/// Called once when a batch is durable, or will never be. Dropped uncalled, it says that nobody
-/// knows.
+/// The callback for a committed or failed append. If it is dropped without being called, the outcome is unknown.
 pub type AppendDone = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
-/// The log of the internal topic. One shard appends one batch at a time.
+/// The log of an internal topic. Each shard has at most one append in flight.
 pub trait CoordinatorLog: Send + Sync {
-    /// Appends as leader of `epoch`, under the rule of `acks=all`. Does not wait: `done` is called when
-    /// the batch is durable, from any thread, perhaps before this returns; the caller holds no lock.
+    /// Appends as the leader of `epoch` with `acks=all` semantics, without blocking. `done` runs once the batch is
+    /// committed, on any thread and possibly before this returns, so the caller must hold no lock.
     fn append(&self, partition: i32, epoch: i32, write: Write, done: AppendDone);
 
     /// Like [`CoordinatorLog::append`], for a write that a request has caused. The caller holds no partition's lock,
@@ -79,20 +78,20 @@ pub trait CoordinatorLog: Send + Sync {
         self.append(partition, epoch, write, done);
     }
 
-    /// Whether as many replicas are in sync as an append needs.
+    /// Returns whether the ISR is large enough for an append.
     fn has_enough_in_sync(&self, partition: i32) -> bool;
 
-    /// Calls `done` when all that is written by now is committed: at once if it is.
+    /// Calls `done` once everything written so far is committed, which may be immediately.
     fn when_committed(&self, partition: i32, epoch: i32, done: AppendDone);
 
-    /// Whether there is nothing to replay, known without reading: a partition that was just made.
+    /// Returns whether the partition is known to be empty without reading it, as after its creation.
     fn is_empty(&self, partition: i32) -> bool;
 
-    /// Reads the whole partition, from its start to what is written now, giving `sink` pieces
-    /// of one or more whole batches in order. May block; called on a thread that may.
+    /// Reads the partition from its start to its end, and passes chunks of whole batches to `sink` in order. This may
+    /// block.
     ///
     /// # Errors
-    /// Its own, and the first one that `sink` returns.
+    /// The log cannot be read, leadership is lost, or `sink` fails.
     fn replay(
         &self,
         partition: i32,
@@ -101,7 +100,7 @@ pub trait CoordinatorLog: Send + Sync {
     ) -> Result<(), ReplayError>;
 }
 
-/// An [`CoordinatorLog`] in memory, for tests: appends are done at once, held back, or fail.
+/// An in-memory [`CoordinatorLog`] for tests, whose appends can complete immediately, be held or fail.
 #[cfg(any(test, feature = "testing"))]
 pub mod memory {
     use std::collections::{HashMap, VecDeque};
@@ -127,12 +126,12 @@ pub mod memory {
     }
 
     impl MemoryLog {
-        /// From now on appends wait for [`MemoryLog::release_one`].
+        /// Makes further appends wait for [`MemoryLog::release_one`].
         pub fn hold(&self) {
             self.state.lock().is_held = true;
         }
 
-        /// Makes the oldest held append durable; false if there is none.
+        /// Commits the oldest held append. Returns `false` if there is none.
         pub fn release_one(&self) -> bool {
             let mut state = self.state.lock();
             let Some((partition, batch, done)) = state.held.pop_front() else { return false };
@@ -142,7 +141,7 @@ pub mod memory {
             true
         }
 
-        /// The next append, or the oldest held one, fails.
+        /// Fails the oldest held append, or else the next one.
         pub fn fail_next(&self, error: AppendError) {
             let mut state = self.state.lock();
             match state.held.pop_front() {
@@ -154,7 +153,7 @@ pub mod memory {
             }
         }
 
-        /// Whether appends would be refused for want of replicas.
+        /// Sets whether appends fail because the ISR is too small.
         pub fn set_short_of_replicas(&self, is_short: bool) {
             self.state.lock().is_short_of_replicas = is_short;
         }

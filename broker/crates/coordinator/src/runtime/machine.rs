@@ -1,9 +1,8 @@
-//! What a kind of coordinator brings along: the state machine of one partition, pure, without I/O, clock
-//! or randomness.
+//! The state machine that each coordinator implements for one partition. It uses no I/O, clock or randomness.
 //!
-//! An event or the time gives records and replies. Records are replayed at the end of the event that made
-//! them, so the next event sees them; the shell holds replies back until the records are committed, and
-//! if writing fails it throws the machine away and loads a new one from the log.
+//! An event or a timer produces records and replies. The records are replayed at the end of the event, so the next
+//! event sees them. The runtime holds replies until the records are committed. If a write fails, it discards the
+//! machine and reloads it from the log.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,46 +16,47 @@ use storage::EndTransaction;
 use super::Limits;
 use super::budget::Owner;
 
-/// The moment of an event, on both clocks.
+/// The time of an event on the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
-    /// Milliseconds of a clock that never jumps: timeouts.
+    /// Monotonic milliseconds, for timeouts.
     pub ms: i64,
-    /// Milliseconds since the epoch: what is written into records.
+    /// Milliseconds since the Unix epoch, for records.
     pub wall_ms: i64,
 }
 
-/// Names one waiting answer; unique within a shard.
+/// Identifies a pending request within a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// The consequences of one event. Replies and orders leave after the records are committed.
+/// The result of one event. Replies and background tasks are released after the records are committed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome<R, A, O = Infallible> {
     pub records: Vec<R>,
     pub replies: Vec<(Token, A)>,
-    /// What is to be done beyond this partition; see [`super::CoordinatorRuntime::orders`].
+    /// Background work outside this partition. See [`super::CoordinatorRuntime::next_tasks`].
     pub orders: Vec<O>,
     pub entry: Entry,
 }
 
-/// As what an outcome stands in the log.
+/// How an outcome is written to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Entry {
-    /// Its records count at once.
+    /// Non-transactional records, which take effect immediately.
     #[default]
     Records,
-    /// They are part of a producer's transaction.
+    /// Records in a producer's transaction.
     InTransaction { producer_id: i64, producer_epoch: i16 },
-    /// No records: the end of a producer's transaction.
+    /// A transaction marker, without records.
     End(EndTransaction),
 }
 
-/// The outcomes of a machine.
+/// The outcome type of the state machine `M`.
 pub type OutcomeOf<M> =
     Outcome<<M as StateMachine>::Record, <M as StateMachine>::Answer, <M as StateMachine>::Order>;
 
 impl<R, A, O> Outcome<R, A, O> {
+    /// Adds the response to the request `token`.
     pub fn reply(&mut self, token: Token, answer: A) {
         self.replies.push((token, answer));
     }
@@ -69,14 +69,14 @@ impl<R, A, O> Default for Outcome<R, A, O> {
     }
 }
 
-/// What a machine writes and replays.
+/// A record that a state machine writes and replays.
 pub trait MachineRecord: Sized {
-    /// What a record takes in a batch beside its key and value, at most.
+    /// The maximum size of a record in a batch, excluding its key and value.
     const OVERHEAD_BYTES_MAX: usize = 32;
 
-    /// Bytes of a batch that has only this record, at most. Of one that cannot be written: no number is
-    /// large enough. A write that the log refuses ends its shard, so whoever lets clients decide how large
-    /// a record is asks before.
+    /// Returns the maximum size of a batch with only this record, or `usize::MAX` if it cannot be encoded.
+    ///
+    /// A rejected write closes the shard, so check this first whenever clients control the size of a record.
     fn batch_size(&self) -> usize {
         self.encode().map_or(usize::MAX, |(key, value)| {
             let value = value.as_ref().map_or(0, Bytes::len);
@@ -84,22 +84,22 @@ pub trait MachineRecord: Sized {
         })
     }
 
-    /// Key and value as they stand in a batch.
+    /// Encodes the key and the value.
     ///
     /// # Errors
     /// A string is longer than the format allows.
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError>;
 
-    /// Reads a record; `None` if it is of a kind that the machine does not know.
+    /// Decodes a record. Returns `None` for an unknown record type.
     ///
     /// # Errors
-    /// It is of a known kind and cannot be read.
+    /// The record has a known type but is malformed.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self>, DecodeError>;
 }
 
-/// The state of all ids in one partition.
+/// The state of all IDs that map to one partition.
 pub trait StateMachine: Sized + Send + 'static {
-    /// The internal topic that keeps the records.
+    /// The internal topic that stores the records.
     const TOPIC: &'static str;
 
     type Config: Send + Sync + 'static;
@@ -108,27 +108,29 @@ pub trait StateMachine: Sized + Send + 'static {
     type Answer: Send + 'static;
     type Order: Send + 'static;
 
+    /// Returns the partition count and the batch size limit of the internal topic.
     fn limits(config: &Self::Config) -> Limits;
 
-    /// A machine of an empty partition.
+    /// Creates the state of an empty partition.
     fn new(config: Arc<Self::Config>) -> Self;
 
-    /// Applies a record that is in the log or on its way there.
+    /// Applies a record that is in the log or queued for it.
     fn replay(&mut self, record: &Self::Record);
 
-    /// Applies a record that a producer's transaction wrote: it counts once that is committed.
+    /// Applies a transactional record, which takes effect when the transaction commits.
     fn replay_pending(&mut self, producer_id: i64, producer_epoch: i16, record: Self::Record);
 
-    /// Applies the end of a producer's transaction in this partition.
+    /// Applies a transaction marker.
     fn replay_end(&mut self, producer_id: i64, committed: bool);
 
-    /// Takes over what the cluster has agreed on: before [`StateMachine::on_loaded`], and whenever something
-    /// of it changes that [`super::follow`] tells. It writes nothing: what follows from it is due at once.
+    /// Applies a metadata image, before [`StateMachine::on_loaded`] and after each change that [`super::follow`]
+    /// reports. It cannot write records, so any resulting work is scheduled as immediately due.
     fn learn(&mut self, _now: Now, _image: &Arc<MetadataImage>) {}
 
     /// Called once, after the whole log has been replayed and before the first event.
     fn on_loaded(&mut self, now: Now) -> OutcomeOf<Self>;
 
+    /// Handles one event.
     fn handle(&mut self, now: Now, event: Self::Event) -> OutcomeOf<Self>;
 
     /// Like [`StateMachine::handle`], but charges new state to `requester`. See [`super::budget`].
@@ -136,9 +138,9 @@ pub trait StateMachine: Sized + Send + 'static {
         self.handle(now, event)
     }
 
-    /// When [`StateMachine::on_time`] wants to be called next, on the clock that never jumps.
+    /// Returns the monotonic time at which [`StateMachine::on_time`] must be called next.
     fn next_deadline(&self) -> Option<i64>;
 
-    /// Does all that is due.
+    /// Runs all expired timers.
     fn on_time(&mut self, now: Now) -> OutcomeOf<Self>;
 }

@@ -1,14 +1,14 @@
-//! Copies of what came in a request, for what outlives it: a slice would keep the whole frame alive.
+//! Copies of request data for long-lived state. A slice would keep the whole request frame in memory.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 
-/// A copy that is on its own.
+/// Copies a string into its own allocation.
 pub fn owned_str(text: &StrBytes) -> StrBytes {
     StrBytes::from(&**text)
 }
 
-/// As [`owned_str`], for bytes.
+/// Copies bytes into their own allocation.
 pub(crate) fn owned_bytes(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

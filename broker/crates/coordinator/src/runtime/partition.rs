@@ -1,10 +1,10 @@
-//! Which partition of an internal topic keeps an id (of a group, a transactional id).
+//! Maps a group ID or transactional ID to a partition of an internal topic.
 //!
 //! Clients never compute this, but tools and imported data depend on it: it is Java's
 //! `String.hashCode` over the UTF-16 units of the id, made non-negative as Kafka's
 //! `Utils.abs` does (`i32::MIN` becomes 0), modulo the number of partitions.
 
-/// The partition that keeps `id`, of `partition_count` partitions.
+/// Returns the partition that stores `id`.
 pub fn partition_for(id: &str, partition_count: i32) -> i32 {
     assert!(partition_count > 0, "the topic has at least one partition");
     let hash = java_hash_code(id);

@@ -1,7 +1,7 @@
-//! What a shard has yet to write, and who waits for it.
+//! A shard's queue of unwritten batches, and the replies that wait for them.
 //!
-//! At most one batch is in flight. What events write meanwhile collects here and forms the next batches;
-//! what an event entails waits for the batch that it wrote, or saw written, last.
+//! At most one batch is in flight, and records written in the meantime form the next batches. An event's replies and
+//! tasks wait for the last batch that it wrote or could have read.
 
 use std::collections::VecDeque;
 
@@ -12,18 +12,18 @@ use protocol_codec::records::header::NO_SEQUENCE;
 use super::log::{AppendError, Write};
 use super::machine::{Entry, MachineRecord, Now, Outcome, OutcomeOf, StateMachine, Token};
 
-/// Bytes that may wait for the log in one shard; more is refused for the moment.
+/// The limit on a shard's queued bytes. Above it, requests get a retriable error.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) struct WriteQueue<M: StateMachine> {
     batch_bytes_max: usize,
     in_flight: Option<Due<M>>,
     waiting: VecDeque<PendingBatch<M>>,
-    /// Those of `waiting`, together.
+    /// The total size of the batches in `waiting`.
     bytes: usize,
 }
 
-/// What may happen once something is committed.
+/// The replies and tasks to release when a batch is committed.
 pub(super) struct Due<M: StateMachine> {
     pub(super) replies: Vec<(Token, M::Answer)>,
     pub(super) orders: Vec<M::Order>,
@@ -51,7 +51,7 @@ impl<M: StateMachine> Due<M> {
 }
 
 impl<M: StateMachine> WriteQueue<M> {
-    /// What the machine has replayed is in flight: not all of it may be committed.
+    /// Creates a queue that treats the replayed records as in flight, because some may be uncommitted.
     pub(super) fn after_replay(batch_bytes_max: usize) -> Self {
         let in_flight = Some(Due::default());
         Self { batch_bytes_max, in_flight, waiting: VecDeque::new(), bytes: 0 }
@@ -61,7 +61,7 @@ impl<M: StateMachine> WriteQueue<M> {
         self.bytes > BYTES_MAX
     }
 
-    /// Takes an outcome; gives back what need not wait for anything.
+    /// Queues an outcome. Returns its replies and tasks if no write is pending.
     pub(super) fn push(&mut self, outcome: OutcomeOf<M>, now: Now) -> Result<Due<M>, AppendError> {
         let Outcome { records, replies, orders, entry } = outcome;
         if matches!(entry, Entry::End(_)) {
@@ -102,7 +102,7 @@ impl<M: StateMachine> WriteQueue<M> {
         appended.map_err(|error| storage(&error))
     }
 
-    /// What to write now, if nothing is in flight.
+    /// Returns the next write, unless one is already in flight.
     pub(super) fn next(&mut self) -> Option<Result<Write, AppendError>> {
         if self.in_flight.is_some() {
             return None;
@@ -119,7 +119,7 @@ impl<M: StateMachine> WriteQueue<M> {
         })
     }
 
-    /// What was in flight is committed.
+    /// Marks the in-flight batch as committed and returns its replies and tasks.
     pub(super) fn written(&mut self) -> Due<M> {
         self.in_flight.take().unwrap_or_default()
     }

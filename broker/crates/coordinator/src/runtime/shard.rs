@@ -1,13 +1,12 @@
-//! One partition's machine with its log: who waits, what is being written, what comes next.
+//! A coordinator shard: one partition's state machine, log, pending requests and queued writes.
 //!
-//! Nothing is answered, and nothing read, that a failover could take back: see [`super::queue`].
+//! No response exposes state that a failover could undo. See [`super::write_queue`].
 //!
-//! While too few replicas are in sync, the log takes nothing: what would write is refused before the
-//! machine hears of it, and timers and what nobody waits for are put off. Reads go on.
+//! Under min ISR the log accepts no writes. Write requests are rejected before they reach the state machine, timers and
+//! notifications are deferred, and reads continue.
 //!
-//! A failed write, one that nobody will say the end of, or a panic inside the machine ends the
-//! shard: whoever waits gets an error, and the coordinator loads the partition again. A shard that
-//! has ended stays so.
+//! A failed write, a dropped write callback or a panic in the state machine closes the shard permanently. Pending
+//! requests get an error, and the coordinator reloads the partition.
 
 mod inner;
 
@@ -31,24 +30,24 @@ use super::machine::{Now, OutcomeOf, StateMachine, Token};
 /// No deadline.
 pub(super) const NEVER: i64 = i64::MAX;
 
-/// What a client that waits gets: its answer, or why the shard cannot give one.
+/// The response to a request, or the error that prevented the shard from handling it.
 pub type Reply<A> = Result<A, ErrorCode>;
 
-/// What a shard tells its coordinator.
+/// Callbacks from a shard to its coordinator.
 pub(super) trait ShardOwner: Send + Sync {
-    /// The shard wants to be called at `at_ms`, which may be sooner than before.
+    /// The shard's next deadline changed to `at_ms`, which may be earlier than before.
     fn deadline_moved(&self, at_ms: i64);
-    /// The shard has ended by itself and has to be loaded again.
+    /// The shard failed and must be reloaded.
     fn shard_failed(&self, partition: i32, epoch: i32);
-    /// There are orders to take.
+    /// The shard has new background tasks.
     fn has_ordered(&self);
 }
 
-/// Tells a shard from the one that served the same partition before, perhaps in the same epoch.
+/// Distinguishes a shard from earlier shards of the same partition, even in the same leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardNumber(pub(super) u64);
 
-/// Which partition, as leader of which epoch, and the largest batch that it takes.
+/// The identity of a shard and its batch size limit.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ShardAt {
     pub(super) partition: i32,
@@ -62,12 +61,12 @@ pub(super) struct Shard<M: StateMachine> {
     log: Arc<dyn CoordinatorLog>,
     owner: Arc<dyn ShardOwner>,
     deadline_ms: AtomicI64,
-    /// What nobody waits for, until the log takes writes.
+    /// Events without a reply, queued until the log accepts writes.
     told: Mutex<Vec<M::Event>>,
     inner: Mutex<Inner<M>>,
 }
 
-/// What an event may do to the log.
+/// Whether an event may write to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
     Read,
@@ -81,7 +80,7 @@ impl<M: StateMachine> fmt::Debug for Shard<M> {
 }
 
 impl<M: StateMachine> Shard<M> {
-    /// A shard around a machine that has replayed its whole log.
+    /// Starts a shard with a state machine that has replayed the whole log.
     pub(super) fn start(
         at: ShardAt,
         machine: M,
@@ -115,7 +114,7 @@ impl<M: StateMachine> Shard<M> {
         self.at.number
     }
 
-    /// When [`Shard::tick`] is to be called. While too few replicas are in sync: when that changes.
+    /// Returns when [`Shard::tick`] is due. Under min ISR there is no deadline: the ISR change wakes the timer task.
     pub(super) fn deadline_ms(&self) -> i64 {
         if self.log.has_enough_in_sync(self.at.partition) {
             self.deadline_ms.load(Ordering::Acquire)
@@ -124,12 +123,12 @@ impl<M: StateMachine> Shard<M> {
         }
     }
 
-    /// Why the shard has ended by itself, if it has.
+    /// Returns the error that closed the shard, if it failed.
     pub(super) fn failure(&self) -> Option<AppendError> {
         self.inner.lock().failure.clone()
     }
 
-    /// Hands an event to the machine; the reply comes through the channel.
+    /// Passes an event to the state machine and returns the receiver for the reply.
     pub(super) fn submit(
         self: &Arc<Self>,
         now: Now,
@@ -150,20 +149,21 @@ impl<M: StateMachine> Shard<M> {
             machine.handle_for(now, requester, event(token))
         });
         if !has_enough_in_sync {
-            // Who would have to wait for what is in flight. A heartbeat was heard all the same.
+            // Reject the request if it would wait for the in-flight write. A heartbeat has still renewed its session.
             self.inner.lock().refuse(Some(token), ErrorCode::CoordinatorNotAvailable);
         }
         Ok(receiver)
     }
 
-    /// Hands over an event that nobody waits for.
+    /// Queues an event that has no reply, and handles it if the log accepts writes.
     pub(super) fn tell(self: &Arc<Self>, now: Now, event: M::Event) {
         self.told.lock().push(event);
-        // After that: when replicas come back before this, `tick` is called before it too.
+        // Check the ISR after queueing. Otherwise the `tick` for an ISR expansion could run in between and miss the
+        // event.
         self.hear(now);
     }
 
-    /// Tells the machine of the cluster; see [`StateMachine::learn`].
+    /// Passes a metadata image to [`StateMachine::on_metadata`].
     pub(super) fn learn(self: &Arc<Self>, now: Now, image: &Arc<MetadataImage>) {
         self.run(now, |machine| {
             machine.learn(now, image);
@@ -171,7 +171,7 @@ impl<M: StateMachine> Shard<M> {
         });
     }
 
-    /// Does what is due or was put off.
+    /// Handles deferred events and expired timers.
     pub(super) fn tick(self: &Arc<Self>, now: Now) {
         self.hear(now);
         if self.deadline_ms() <= now.ms {
@@ -189,19 +189,19 @@ impl<M: StateMachine> Shard<M> {
         }
     }
 
-    /// Shows `visit` the machine as it is in memory, under the shard's lock.
+    /// Calls `visit` with the in-memory state machine, under the shard's lock.
     pub(super) fn visit(&self, visit: &mut impl FnMut(&M)) {
         if let Some(machine) = &self.inner.lock().machine {
             visit(machine);
         }
     }
 
-    /// What the machine has ordered since the last call.
+    /// Takes the tasks that were released since the last call.
     pub(super) fn take_orders(&self) -> Vec<M::Order> {
         std::mem::take(&mut self.inner.lock().orders)
     }
 
-    /// Ends the shard: the partition is led by another now, or the broker stops.
+    /// Closes the shard after a leader change or at shutdown.
     pub(super) fn close(&self, error: ErrorCode) {
         self.inner.lock().end(error);
         self.deadline_ms.store(NEVER, Ordering::Release);
@@ -211,7 +211,7 @@ impl<M: StateMachine> Shard<M> {
         self.run_locked(self.inner.lock(), now, None, step);
     }
 
-    /// Has the machine take a step. `asker` is whose request it is, if it is one.
+    /// Runs one step of the state machine. `request` is the request that caused it, if any.
     fn run_locked(
         self: &Arc<Self>,
         mut inner: MutexGuard<'_, Inner<M>>,
@@ -223,7 +223,7 @@ impl<M: StateMachine> Shard<M> {
             Ok(deadline_ms) => deadline_ms,
             Err(error) => {
                 if error == AppendError::Panicked {
-                    // Who is sent elsewhere asks again, and this request would do it again.
+                    // A retriable error would make the client resend the request and cause the same panic.
                     inner.refuse(asker, ErrorCode::UnknownServerError);
                 }
                 return self.fail(inner, &error);
@@ -231,7 +231,7 @@ impl<M: StateMachine> Shard<M> {
         };
         let next = inner.writes.next();
         let has_orders = !inner.orders.is_empty();
-        // Under the lock, or the deadline of an earlier step may be the one that stays.
+        // Update under the lock, or an earlier step could overwrite this deadline.
         let has_moved = self.deadline_ms.swap(deadline_ms, Ordering::AcqRel) != deadline_ms;
         drop(inner);
         if has_moved {
@@ -252,14 +252,14 @@ impl<M: StateMachine> Shard<M> {
         };
         let ShardAt { partition, epoch, .. } = self.at;
         let done = self.appended();
-        // A panic has dropped `done`, which ends the shard; who called goes on.
+        // A panic drops `done`, which closes the shard. The caller continues.
         attempt(format_args!("an append to {}", M::TOPIC), || match request {
             Some(_) => self.log.append_for_request(partition, epoch, write, done),
             None => self.log.append(partition, epoch, write, done),
         });
     }
 
-    /// To be called when what is in flight is committed.
+    /// Returns the callback for the completion of the in-flight write.
     fn appended(self: &Arc<Self>) -> AppendDone {
         let shard = Arc::clone(self);
         Box::new(surely_called(move |result: Option<Result<(), AppendError>>| {
@@ -294,7 +294,7 @@ impl<M: StateMachine> Shard<M> {
         if was_alive {
             let (topic, partition) = (M::TOPIC, self.at.partition);
             if *error == AppendError::NotLeader {
-                // As in every change of leader: the metadata say so in a moment.
+                // This is normal during a leader change, and the metadata update follows shortly.
                 debug!("{topic}-{partition}: {error}");
             } else {
                 error!("{topic}-{partition}: {error}; reloading the partition");

@@ -1,5 +1,4 @@
-//! What the parts of a coordinator share: the partitions that this broker leads, each with its shard, and
-//! the wake-up of the one timer task.
+//! The state that a coordinator's handles share: the shards of the partitions it leads, and the timer task's wake-up.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,13 +21,13 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) log: Arc<dyn CoordinatorLog>,
     pub(super) clock: CoordinatorClock,
     pub(super) partition_count: AtomicI32,
-    /// What the machines know of the cluster, or are about to be told.
+    /// The latest metadata image. The state machines may not have applied it yet.
     pub(super) image: Mutex<Arc<MetadataImage>>,
     pub(super) slots: RwLock<HashMap<i32, Slot<M>>>,
     pub(super) loads: Mutex<Loads>,
     pub(super) wake: Wake,
     pub(super) has_orders: Notify,
-    /// Shards that there have been.
+    /// The number of shards started so far.
     pub(super) shards: AtomicU64,
     pub(super) is_stopped: AtomicBool,
 }
@@ -41,7 +40,7 @@ pub(super) enum Slot<M: StateMachine> {
 
 /// Wakes the timer task.
 pub(super) struct Wake {
-    /// The deadline that the task sleeps for.
+    /// The deadline that the task is sleeping until.
     pub(super) armed_ms: AtomicI64,
     pub(super) notify: Notify,
 }
@@ -112,9 +111,9 @@ impl<M: StateMachine> Shared<M> {
         active.collect()
     }
 
-    /// Notes for which deadline the task is about to sleep.
+    /// Computes and records the timer task's next deadline.
     pub(super) fn arm(&self) -> i64 {
-        // First "for ever", so that a shard that moves its deadline meanwhile wakes the task.
+        // Store `NEVER` first, so that a concurrent deadline change wakes the task.
         self.wake.armed_ms.store(NEVER, Ordering::SeqCst);
         let shards = self.active_shards();
         let soonest = shards.iter().map(|shard| shard.deadline_ms()).min().unwrap_or(NEVER);
@@ -124,7 +123,7 @@ impl<M: StateMachine> Shared<M> {
         deadline_ms
     }
 
-    /// The machine serves from now on, unless leadership has moved while it was loaded.
+    /// Activates a loaded state machine, unless leadership changed during the load.
     pub(super) fn serve(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
         let image = self.image.lock().clone();
         machine.learn(self.now(), &image);
@@ -133,12 +132,12 @@ impl<M: StateMachine> Shared<M> {
         let owner: Arc<dyn ShardOwner> = Arc::clone(self) as _;
         let shard = Shard::start(at, machine, Arc::clone(&self.log), owner, self.now());
         let mut slots = self.slots.write();
-        // Under the lock: a shard that ends later finds itself here, and is loaded again.
+        // Check under the lock, so that a shard that fails later is already in `slots` and gets reloaded.
         match shard.failure() {
             None => {}
             Some(AppendError::NotLeader) => {
                 drop(slots);
-                // Nothing is loaded if another broker leads by now.
+                // The load does nothing if another broker is now the leader.
                 return self.queue_load(partition, epoch);
             }
             Some(error) => {
@@ -148,13 +147,13 @@ impl<M: StateMachine> Shared<M> {
         }
         if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
             slots.insert(partition, Slot::Active(Arc::clone(&shard)));
-            // What it ordered before it was found here.
+            // The shard may have scheduled tasks before it was in `slots`.
             self.has_orders.notify_one();
         } else {
             shard.close(ErrorCode::NotCoordinator);
         }
         drop(slots);
-        // Whoever told all shards of a change meanwhile did not find this one.
+        // A concurrent metadata update may have missed this shard.
         let newest = self.image.lock().clone();
         if !Arc::ptr_eq(&newest, &image) {
             shard.learn(self.now(), &newest);

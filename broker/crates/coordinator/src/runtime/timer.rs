@@ -1,12 +1,12 @@
-//! Timers as data: what is due when, and nothing that ticks.
+//! A passive timer queue for state machines.
 //!
-//! Invariant: `by_key` and `queue` hold the same timers, one for each key. The shell asks for the
-//! earliest deadline and calls back with the time; the machine takes what is due.
+//! The runtime reads the earliest deadline and calls the state machine at that time, which pops the expired timers.
+//! Invariant: `by_key` and `queue` hold the same timers, one per key.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 
-/// Timers by what they are for. Setting one again moves it.
+/// Timers by key. Setting a key again replaces its deadline.
 #[derive(Debug)]
 pub struct Timers<K> {
     by_key: HashMap<K, i64>,
@@ -20,7 +20,7 @@ impl<K> Default for Timers<K> {
 }
 
 impl<K: Clone + Ord + Hash> Timers<K> {
-    /// `at_ms` is a time of the clock that never jumps.
+    /// Sets a timer for the monotonic time `at_ms`.
     pub fn set(&mut self, key: K, at_ms: i64) {
         if let Some(old_ms) = self.by_key.insert(key.clone(), at_ms) {
             self.queue.remove(&(old_ms, key.clone()));
@@ -29,16 +29,19 @@ impl<K: Clone + Ord + Hash> Timers<K> {
         debug_assert_eq!(self.by_key.len(), self.queue.len());
     }
 
+    /// Cancels a timer, if it is set.
     pub fn cancel(&mut self, key: &K) {
         if let Some(at_ms) = self.by_key.remove(key) {
             self.queue.remove(&(at_ms, key.clone()));
         }
     }
 
+    /// Returns whether a timer is set for `key`.
     pub fn is_set(&self, key: &K) -> bool {
         self.by_key.contains_key(key)
     }
 
+    /// Returns the earliest deadline.
     pub fn next_deadline(&self) -> Option<i64> {
         self.queue.first().map(|(at_ms, _)| *at_ms)
     }

@@ -1,17 +1,16 @@
-//! The share coordinator: where share groups are in partitions, kept in `__share_group_state`. Leaders of
-//! partitions ask it, and the group coordinator; clients never do.
+//! The share coordinator: stores share partition state in `__share_group_state`. Partition leaders and the group
+//! coordinator call it; clients never do. It runs in the runtime of [`crate::coordinator`].
 //!
-//! Around the machine is what every coordinator has: [`crate::coordinator`].
+//! A write is rejected if a newer leader has read the state, or if its leader has not read the state since it was last
+//! initialized.
 //!
-//! Invariants: what an older leader of a partition writes is refused once a newer one has read, and so is
-//! what any leader writes who has not read since the group began anew. Each record has
-//! the whole state of a partition, where Kafka writes changes in between: so the topic can be compacted, and
-//! nobody has to know which offsets of it still count. Both are read.
+//! Every record is a full snapshot, whereas Kafka also writes updates. The topic can therefore be compacted, with no
+//! tracking of obsolete offsets. Both record types are read.
 //!
-//! - [`event`] goes in and comes out, [`record`] is what is written and replayed
-//! - [`api`]: what leaders and the group coordinator call
+//! - [`event`]: requests and responses; [`record`]: the records
+//! - [`api`]: entry points for leaders and the group coordinator
 //! - [`stamp`]: the fence against delayed and duplicated requests
-//! - [`compaction`]: a topic that Kafka has made
+//! - [`compaction`]: enables compaction on a topic imported from Kafka
 
 pub mod api;
 pub mod event;
@@ -40,19 +39,19 @@ use crate::runtime::{CoordinatorRuntime, Limits, Now, StateMachine};
 /// The state of all share partitions whose coordinator is this broker.
 pub type ShareCoordinator = CoordinatorRuntime<Machine>;
 
-/// The settings of the coordinator.
+/// The config of the share coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareCoordinatorConfig {
-    /// `share.coordinator.state.topic.num.partitions`: what the topic is created with.
+    /// `share.coordinator.state.topic.num.partitions`; used only to create the topic.
     pub topic_partitions: i32,
-    /// Largest batch that the internal topic takes (`message.max.bytes`).
+    /// The maximum batch size of the internal topic (`message.max.bytes`).
     pub record_bytes_max: usize,
     /// `share.coordinator.write.timeout.ms`
     pub write_timeout: Duration,
 }
 
 impl ShareCoordinatorConfig {
-    /// The broker's settings.
+    /// Builds the config from the broker config.
     pub fn new(broker: &BrokerConfig) -> Self {
         Self {
             topic_partitions: broker.share.state_topic_num_partitions,
@@ -62,14 +61,14 @@ impl ShareCoordinatorConfig {
     }
 }
 
-/// One partition of the topic.
+/// The share partition states in one partition of `__share_group_state`.
 #[derive(Debug, Default)]
 pub struct Machine {
     states: HashMap<ShareKey, Known>,
-    /// Those of which the log has no whole record: Kafka has written them.
+    /// The keys whose latest record is a Kafka update instead of a snapshot.
     in_parts: HashSet<ShareKey>,
     image: Arc<MetadataImage>,
-    /// Their topics are gone, and nobody asks for them any more.
+    /// The keys of deleted topics, whose state is to be removed.
     orphans: Vec<ShareKey>,
 }
 
@@ -164,7 +163,7 @@ impl Machine {
         question: Question,
         stamp: Option<Stamp>,
     ) -> Answer {
-        // As in Kafka: of what has not begun nobody is told whether it is there.
+        // As in Kafka, a read or write of an uninitialized share partition does not reveal whether the topic exists.
         let is_begun = self.states.contains_key(key)
             || !matches!(question, Question::Read { .. } | Question::Write { .. });
         let topic = self.image.topics.by_id(&key.topic_id);
@@ -217,7 +216,7 @@ impl Machine {
         Some(stamp?.cmp(&last?))
     }
 
-    /// A group begins with a partition, or somewhere else in it.
+    /// Creates a share partition's state, or resets it to a new start offset.
     fn initialize(
         &mut self,
         now: Now,
@@ -240,7 +239,7 @@ impl Machine {
         Ok(())
     }
 
-    /// A leader begins. From now on its predecessors are refused.
+    /// Returns the state to a new leader and fences earlier leaders.
     fn read(
         &mut self,
         now: Now,
@@ -278,7 +277,7 @@ impl Machine {
         if known.leader_epoch > leader_epoch {
             return Err(Refusal::OLD_LEADER);
         }
-        // A group that was deleted and made again has the same epochs once more.
+        // A recreated group reuses its epochs, so the leader must also have read this state.
         if known.state_epoch > state_epoch || known.leader_epoch == UNREAD {
             return Err(Refusal::OLD_STATE);
         }
@@ -301,7 +300,7 @@ impl Machine {
         self.states.get(key).map_or_else(unknown, Summary::from)
     }
 
-    /// How far groups are, in each partition that one has been given.
+    /// Returns the summary of every initialized share partition.
     pub fn summaries(&self) -> impl Iterator<Item = (&ShareKey, Summary)> {
         self.states.iter().map(|(key, known)| (key, known.into()))
     }

@@ -1,4 +1,4 @@
-//! What a share group knows a partition by.
+//! The key of a share partition.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use protocol_codec::{StrBytes, Uuid};
 
 use crate::runtime::owned::owned_str;
 
-/// A partition as one group uses it.
+/// Identifies a share partition: one topic partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ShareKey {
     pub group: StrBytes,
@@ -15,12 +15,12 @@ pub struct ShareKey {
 }
 
 impl ShareKey {
-    /// The names are copies: a key outlives the frame of its request.
+    /// Creates a key. Copies the group ID, because the key outlives the request frame.
     pub fn new(group: &StrBytes, topic_id: Uuid, partition: i32) -> Self {
         Self { group: owned_str(group), topic_id, partition }
     }
 
-    /// Whether a text is what [`ShareKey::coordinator_id`] gives. A group's name may have colons.
+    /// Returns whether `text` has the format of [`ShareKey::coordinator_id`]. The group ID may contain colons.
     pub fn is_coordinator_id(text: &str) -> bool {
         let mut parts = text.rsplitn(3, ':');
         let partition = parts.next().and_then(|partition| partition.parse::<i32>().ok());
@@ -28,7 +28,7 @@ impl ShareKey {
         partition.is_some() && topic_id.is_some() && parts.next().is_some()
     }
 
-    /// By which its coordinator is found.
+    /// Returns the FindCoordinator key, `group:topic_id:partition`.
     pub fn coordinator_id(&self) -> String {
         self.to_string()
     }

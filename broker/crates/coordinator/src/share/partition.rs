@@ -1,13 +1,13 @@
-//! One partition as one share group uses it: which of its records are available, with whom, or done with.
-//! Kept by the partition's leader. Pure: what it is told, and when, decides.
+//! The delivery state machine of one share partition: which records are available, acquired or completed. It runs at
+//! the partition leader and uses no I/O or clock.
 //!
-//! - [`acquire`]: a member gets records; [`acknowledge`]: it says what became of them
-//! - [`expire`]: it does not say anything, or has gone
-//! - [`persist`]: what the share coordinator is to write down
+//! - [`acquire`]: acquiring records; [`acknowledge`]: acknowledging them
+//! - [`expire`]: expired locks and ended sessions
+//! - [`persist`]: state writes to the share coordinator
 //!
-//! Invariants: an offset is with one member at most. One that was accepted, and written down as such, is never
-//! given to anybody again. Every record that is with a member has a time at which it is free again, and
-//! [`SharePartition::next_deadline`] is no later than that. Between start and end every offset is known.
+//! Invariants: at most one member holds an offset. A record whose acceptance is persisted is never delivered again.
+//! Every acquired record has a lock deadline, and [`SharePartition::next_deadline`] is no later than that. Every offset
+//! between `start` and `end` has a state.
 
 pub mod acknowledge;
 pub mod acquire;
@@ -32,32 +32,32 @@ struct InFlightBatch {
     last: i64,
 }
 
-/// A row of records that go the same way.
+/// The state that all records of one offset range share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Record {
-    /// How often it was handed out.
+    /// The delivery count.
     deliveries: i16,
     state: State,
-    /// `None` before the first delivery and after the last one, so that finished neighbours merge into one run.
+    /// `None` before the first delivery and after the last one, so that adjacent completed ranges merge.
     batch: Option<InFlightBatch>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
-    /// Whoever comes first gets it, from this time on.
+    /// Any member can acquire the record from `from_ms` on.
     Available {
         from_ms: i64,
     },
     Acquired(Lock),
-    /// Its member has said what becomes of it, and the write of this number makes it count.
+    /// The record is acknowledged, and the outcome takes effect when the write with this number succeeds.
     Settling(Lock, Verdict, u64),
     Acknowledged,
-    /// Given up, and on its way into the dead-letter topic.
+    /// The record waits for its DLQ write.
     Archiving,
     Archived,
 }
 
-/// With whom a record is, and until when.
+/// An acquisition lock: its holder and its deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Lock {
     member: Arc<str>,
@@ -70,46 +70,48 @@ enum Verdict {
         from_ms: i64,
     },
     Acknowledged,
-    /// There is no record.
+    /// The offset has no record.
     Gap,
     GivenUp {
         reason: Reason,
-        /// It goes into the dead-letter topic first.
+        /// Whether the record is written to the DLQ first.
         is_kept: bool,
     },
 }
 
-/// Records that no member gets any more, although none has accepted them.
+/// Records that are never delivered again although no member accepted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GivenUp {
     pub first: i64,
     pub last: i64,
     pub deliveries: i16,
     pub reason: Reason,
-    /// It is not done with before [`SharePartition::buried`] says so.
+    /// Whether the range stays incomplete until [`SharePartition::finish_archiving`] is called.
     pub is_kept: bool,
 }
 
+/// Why records were archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// A member has rejected it.
+    /// A member rejected the records.
     Rejected,
-    /// It was delivered as often as the group allows.
+    /// The records reached the delivery count limit.
     Exhausted,
-    /// One of these, before this broker led the partition.
+    /// An earlier leader archived the records, and the reason was not persisted.
     Earlier,
 }
 
+/// The delivery state of one partition for one share group.
 #[derive(Debug)]
 pub struct SharePartition {
     pub settings: Settings,
-    /// All before this offset is done with.
+    /// The share partition start offset (SPSO). All earlier records are completed.
     start: i64,
-    /// What comes from here on nobody has had yet.
+    /// The first offset that has never been delivered.
     end: i64,
-    /// From start to end.
+    /// The state of the offsets in `start..end`.
     records: Runs<Record>,
-    /// No lock ends, and no pause is over, before this time.
+    /// A lower bound for the next expiry of a lock or retry backoff.
     deadline_ms: i64,
     notes: Notes,
     given_up: Vec<GivenUp>,
@@ -119,8 +121,8 @@ pub struct SharePartition {
 const NEVER: i64 = i64::MAX;
 
 impl Record {
-    /// Accepted, or no record at all. These are all alike, so that behind a slow record they are one row, here and in
-    /// what the coordinator writes with each acknowledgement.
+    /// An accepted record or a gap. They share one value, so that they merge into one range after a slow record, both
+    /// here and in every state write.
     const DONE: Record = Record { deliveries: 1, state: State::Acknowledged, batch: None };
 
     const UNDELIVERED: Record = Record { deliveries: 0, state: State::FREE, batch: None };
@@ -160,7 +162,7 @@ impl From<Verdict> for State {
 }
 
 impl SharePartition {
-    /// Goes on from what was written down.
+    /// Creates a share partition from its persisted state.
     pub fn new(settings: Settings, kept: &KeptState) -> Self {
         let start = kept.start_offset;
         let mut partition = Self {
@@ -184,7 +186,7 @@ impl SharePartition {
         if first > last {
             return;
         }
-        // Nothing was written of what lies between: nobody has said anything of it.
+        // Offsets between persisted batches have never been acknowledged.
         self.records.set(self.end, first - 1, Record::UNDELIVERED);
         let deliveries = batch.deliveries;
         let state = match batch.state {
@@ -203,22 +205,22 @@ impl SharePartition {
         self.end = self.end.max(last + 1);
     }
 
-    /// The first offset that is not done with.
+    /// Returns the first offset that is not completed.
     pub fn start(&self) -> i64 {
         self.start
     }
 
-    /// When [`SharePartition::on_time`] is to be called, at the latest.
+    /// Returns the latest time at which [`SharePartition::on_time`] must be called.
     pub fn next_deadline(&self) -> Option<i64> {
         (self.deadline_ms != NEVER).then_some(self.deadline_ms)
     }
 
-    /// What was given up since the last call.
+    /// Takes the ranges that were archived since the last call.
     pub fn take_given_up(&mut self) -> Vec<GivenUp> {
         std::mem::take(&mut self.given_up)
     }
 
-    /// The log begins here now: what lay before is gone, whoever has it.
+    /// Applies a new log start offset, dropping all earlier records even if they are acquired.
     pub fn log_starts_at(&mut self, offset: i64) {
         if offset > self.start {
             self.records.forget_before(offset);
@@ -228,13 +230,13 @@ impl SharePartition {
         }
     }
 
-    /// Whether somebody has records, or something is yet to become of them.
+    /// Returns whether any record is acquired, being acknowledged or being archived.
     pub fn is_in_use(&self) -> bool {
         let is_free = |state: &State| state.is_final() || matches!(state, State::Available { .. });
         !self.records.iter().all(|run| is_free(&run.value.state))
     }
 
-    /// Records that somebody has, or will get again.
+    /// Returns the number of records in `start..end` that are not completed.
     fn open(&self) -> i64 {
         self.records.iter().filter(|run| !run.value.state.is_final()).map(|run| run.count()).sum()
     }
@@ -248,19 +250,19 @@ impl SharePartition {
         }
     }
 
-    /// The rows between two offsets, as they are now.
+    /// Returns a copy of the ranges in `first..=last`.
     fn rows(&self, first: i64, last: i64) -> Vec<Run<Record>> {
         let rows = self.records.between(first, last);
         rows.map(|Run { first, last, value }| Run { first, last, value: value.clone() }).collect()
     }
 
-    /// No member gets these again.
+    /// Queues a range for [`SharePartition::take_archived`].
     fn note_given_up(&mut self, run: &Run<Record>, reason: Reason, is_kept: bool) {
         let (first, last, deliveries) = (run.first, run.last, run.value.deliveries);
         self.given_up.push(GivenUp { first, last, deliveries, reason, is_kept });
     }
 
-    /// When the soonest of all locks and pauses ends.
+    /// Returns the earliest expiry of a lock or retry backoff.
     fn soonest(&self, now_ms: i64) -> i64 {
         let times = self.records.iter().filter_map(|run| match &run.value.state {
             State::Acquired(lock) => Some(lock.until_ms),

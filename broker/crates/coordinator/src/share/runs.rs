@@ -1,18 +1,17 @@
-//! Offsets in rows that have something in common: what a share group knows of records is the same for many
-//! neighbours.
+//! A run-length encoded map from offsets to values. Adjacent records usually have the same delivery state.
 //!
-//! Invariant: no two rows overlap, none is empty, and neighbours that touch differ in their value.
+//! Invariant: ranges are non-empty and do not overlap, and adjacent ranges have different values.
 
 use std::collections::BTreeMap;
 
-/// Values of offsets, a row of equal ones at a time.
+/// A map from offsets to values that stores equal neighbors as one range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Runs<T> {
-    /// By the first offset of a row: its last one, and what holds for all of them.
+    /// The last offset and the value of each range, by first offset.
     rows: BTreeMap<i64, (i64, T)>,
 }
 
-/// A row, or the part of one that was asked for.
+/// An inclusive range of offsets with one value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run<T> {
     pub first: i64,
@@ -21,7 +20,7 @@ pub struct Run<T> {
 }
 
 impl<T> Run<T> {
-    /// How many offsets it has.
+    /// Returns the number of offsets.
     pub fn count(&self) -> i64 {
         self.last - self.first + 1
     }
@@ -34,21 +33,22 @@ impl<T> Default for Runs<T> {
 }
 
 impl<T: Clone + PartialEq> Runs<T> {
+    /// Returns whether no offset has a value.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// How many rows there are.
+    /// Returns the number of ranges.
     pub fn count(&self) -> usize {
         self.rows.len()
     }
 
-    /// All rows, in their order.
+    /// Returns all ranges in offset order.
     pub fn iter(&self) -> impl Iterator<Item = Run<&T>> {
         self.rows.iter().map(|(first, (last, value))| Run { first: *first, last: *last, value })
     }
 
-    /// The rows between two offsets, and of those at the edges what lies between them.
+    /// Returns the ranges that overlap `first..=last`, clipped to it.
     pub fn between(&self, first: i64, last: i64) -> impl Iterator<Item = Run<&T>> {
         let before = self.rows.range(..first).next_back();
         let reaches_in = before.filter(|(_, (its_last, _))| *its_last >= first);
@@ -62,7 +62,7 @@ impl<T: Clone + PartialEq> Runs<T> {
         })
     }
 
-    /// Gives all offsets between two, these included, a value.
+    /// Sets the value of all offsets in `first..=last`.
     pub fn set(&mut self, first: i64, last: i64, value: T) {
         if first > last {
             return;
@@ -90,13 +90,13 @@ impl<T: Clone + PartialEq> Runs<T> {
         self.rows.insert(first, (last, value));
     }
 
-    /// Forgets all offsets before this one.
+    /// Removes all offsets below `offset`.
     pub fn forget_before(&mut self, offset: i64) {
         self.cut_before(offset);
         self.rows = self.rows.split_off(&offset);
     }
 
-    /// Has a row begin at the offset, if one has it in its middle.
+    /// Splits the range that contains `offset`, so that a range starts there.
     fn cut_before(&mut self, offset: i64) {
         let Some((_, (last, value))) = self.rows.range_mut(..offset).next_back() else { return };
         if *last >= offset {

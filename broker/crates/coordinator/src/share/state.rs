@@ -1,19 +1,19 @@
-//! What is kept of a partition that a share group uses, in the words of `__share_group_state`.
+//! The persisted state of a share partition, as stored in `__share_group_state`.
 
 use super::runs::Runs;
 
-/// What became of a record. Who has it at the moment is not kept.
+/// The persisted delivery state of a record. Acquisitions are not persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordState {
     Available,
     Acknowledged,
-    /// On its way into the dead-letter topic.
+    /// The record waits for its DLQ write.
     Archiving,
     Archived,
 }
 
 impl RecordState {
-    /// Kafka's number.
+    /// Returns Kafka's numeric value.
     pub fn id(self) -> i8 {
         match self {
             Self::Available => 0,
@@ -23,8 +23,8 @@ impl RecordState {
         }
     }
 
-    /// A state that is unknown here is one in which the record has yet to be delivered: once more is
-    /// better than never.
+    /// Parses Kafka's numeric value. An unknown state maps to `Available`, because a duplicate delivery is safer than a
+    /// lost record.
     pub fn from_id(id: i8) -> Self {
         match id {
             2 => Self::Acknowledged,
@@ -34,12 +34,13 @@ impl RecordState {
         }
     }
 
+    /// Returns whether the record is completed.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Archived)
     }
 }
 
-/// A row of records that have gone the same way.
+/// A range of records with the same state and delivery count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateBatch {
     pub first: i64,
@@ -48,19 +49,19 @@ pub struct StateBatch {
     pub deliveries: i16,
 }
 
-/// The state of a partition from a start offset on. Of what stands in no batch nothing is known.
+/// A share partition's state from its start offset on. Offsets outside the batches have no recorded state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeptState {
     pub start_offset: i64,
-    /// Records behind the start that are done with; -1: not counted.
+    /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
     pub batches: Vec<StateBatch>,
 }
 
-/// No start offset was decided yet.
+/// The start offset before one has been chosen.
 pub const NO_OFFSET: i64 = -1;
 
-/// Turns rows of messages and records, which all look alike, into ours and back.
+/// Converts between [`StateBatch`] and the identical structs of the generated messages and records.
 #[macro_export]
 macro_rules! batches_of {
     ($theirs:expr) => {
@@ -91,10 +92,10 @@ macro_rules! batches_of {
 }
 pub use batches_of;
 
-/// What is known of offsets, as it is kept.
+/// The persisted state and delivery count of each offset.
 pub type KeptRuns = Runs<(RecordState, i16)>;
 
-/// The same as rows.
+/// Builds a [`PersistedState`] with one batch per range.
 pub fn kept(start_offset: i64, complete_count: i32, runs: &KeptRuns) -> KeptState {
     let batches = runs.iter().map(|run| {
         let (state, deliveries) = *run.value;

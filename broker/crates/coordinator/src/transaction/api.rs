@@ -1,4 +1,4 @@
-//! What the handlers call: a request goes in, its answer comes out, whatever happens.
+//! The transaction coordinator's entry points for request handlers.
 
 use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -9,35 +9,41 @@ use super::state::{Partitions, Producer};
 use super::view::Filter;
 use crate::runtime::parked;
 
-/// What came of a producer's beginning, or of the end of its transaction.
+/// The result of InitProducerId or EndTxn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Begun {
-    /// It goes on as this one.
+    /// The producer continues with this ID and epoch.
     As(Producer),
-    /// The same again, please, with a new producer id.
+    /// The caller must repeat the request with a new producer ID.
     NeedsProducerId,
 }
 
 impl TransactionCoordinator {
-    /// Gives a producer its id and epoch.
+    /// Handles InitProducerId.
+    ///
+    /// # Errors
+    /// The request is invalid, the producer is fenced, or the coordinator is busy or unavailable.
     pub async fn init(&self, init: Init) -> Result<Begun, ErrorCode> {
         let id = init.transactional_id.clone();
         begun(parked(self.submit(&id, |token| Event::Init(token, init))).await)
     }
 
-    /// Adds partitions to a producer's transaction, which begins by that.
+    /// Adds partitions to a producer's transaction, starting one if necessary.
     pub async fn add(&self, add: Add) -> ErrorCode {
         let id = add.transactional_id.clone();
         done(parked(self.submit(&id, |token| Event::Add(token, add))).await)
     }
 
-    /// The same without waiting for the end of the last transaction: CONCURRENT_TRANSACTIONS instead.
+    /// Like [`add`](Self::add), but returns `CONCURRENT_TRANSACTIONS` instead of waiting for the previous transaction.
     pub async fn add_now(&self, add: Add) -> ErrorCode {
         let id = add.transactional_id.clone();
         done(parked(self.submit(&id, |token| Event::AddNow(token, add))).await)
     }
 
-    /// Which of these partitions do not belong to a transaction of the producer.
+    /// Returns the given partitions that are not part of the producer's transaction.
+    ///
+    /// # Errors
+    /// The producer is unknown or fenced, or the coordinator is busy or unavailable.
     pub async fn missing(&self, asked: Add) -> Result<Partitions, ErrorCode> {
         let id = asked.transactional_id.clone();
         match parked(self.submit(&id, |token| Event::Verify(token, asked))).await? {
@@ -46,7 +52,10 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Ends a producer's transaction, once all its partitions know.
+    /// Handles EndTxn, and waits for the markers to be written.
+    ///
+    /// # Errors
+    /// The producer is unknown or fenced, the transaction's state is invalid, or the coordinator is unavailable.
     pub async fn end(&self, end: End) -> Result<Begun, ErrorCode> {
         let id = end.transactional_id.clone();
         begun(parked(self.submit(&id, |token| Event::End(token, end))).await)
@@ -77,7 +86,10 @@ impl TransactionCoordinator {
         described
     }
 
-    /// The transactional ids of all partitions that this broker leads.
+    /// Lists the transactional IDs in all partitions that this broker leads.
+    ///
+    /// # Errors
+    /// A partition is still loading or unavailable.
     pub async fn list(
         &self,
         filter: Filter,

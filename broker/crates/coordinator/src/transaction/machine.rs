@@ -1,14 +1,14 @@
-//! The transactional ids of one partition of `__transaction_state`: see [`crate::coordinator::machine`].
+//! The transaction state machine for one partition of `__transaction_state`. See [`crate::coordinator::machine`].
 //!
-//! Invariants: an id whose transaction is decided has markers ordered until all its partitions know;
-//! nothing begins under it before. An open transaction is aborted after its timeout and a grace period.
-//! A request that meets a decided one is parked, and handled as if it had just come when that is over.
+//! Invariants: a transaction in a Prepare state has a marker task until all its markers are written, and no new
+//! transaction starts under that ID before then. A request that meets such a transaction is parked and handled again
+//! when it completes. An open transaction is aborted after its timeout and a grace period.
 //!
-//! - [`event`] goes in and comes out, [`record`] is what is written and replayed
-//! - [`state`]: one transactional id; [`known`]: all of them
-//! - [`init`]: a producer begins; [`add`]: what belongs to its transaction; [`end`]: how that ends
+//! - [`event`]: requests and responses; [`record`]: the records
+//! - [`state`]: the state of one transactional ID; [`metadata_store`]: all IDs
+//! - [`init`]: InitProducerId; [`add`]: adding and verifying partitions; [`end`]: commit and abort
 //! - [`charges`]: the memory of an ID, and which principal pays for it
-//! - [`expire`]: ids that nobody uses are forgotten; [`view`]: what administrators see
+//! - [`expire`]: expiration of idle IDs; [`view`]: the admin APIs and metrics
 
 mod add;
 mod charges;
@@ -44,20 +44,21 @@ use crate::runtime::{Limits, StateMachine};
 /// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
 pub const MARKER_WAIT_MS: i64 = 2_000;
 
-/// By how much a record grows at most until its transaction has ended: what is known of the next producer.
+/// The maximum growth of a record until its transaction ends, for the fields of the next producer.
 const ENDING_BYTES_MAX: usize = 64;
 
-/// No record holds what a client asks for.
+/// The request would make a record exceed the batch size limit.
 #[derive(Debug)]
 struct TooLarge;
 
+/// The transactional IDs of one partition of `__transaction_state`.
 #[derive(Debug)]
 pub struct Machine {
     pub(super) config: Arc<TransactionConfig>,
     pub(super) transactions: Known,
-    /// Requests that wait until the transaction of their id is finished.
+    /// Requests that wait for their ID's transaction to complete.
     parked: BTreeMap<StrBytes, Vec<Event>>,
-    /// Whose transaction is finished without the log saying so.
+    /// The IDs whose transaction is complete in memory but not yet in the log.
     pub(super) unwritten: BTreeSet<StrBytes>,
     pub(super) timers: Timers<TimerKey>,
     pub(super) census: Census,
@@ -69,11 +70,11 @@ pub(super) enum TimerKey {
     Timeout(StrBytes),
     /// A transaction was loaded in a Prepare state.
     Resume(StrBytes),
-    /// Parked requests have waited long enough.
+    /// The wait of parked requests times out.
     Patience(StrBytes),
-    /// What is finished is written down.
+    /// Writes the deferred Complete records.
     Finished,
-    /// Ids that nobody uses are looked for.
+    /// The periodic expiration of idle IDs.
     Cleanup,
 }
 
@@ -115,7 +116,7 @@ impl StateMachine for Machine {
 
     fn replay_end(&mut self, _producer_id: i64, _committed: bool) {}
 
-    /// What was decided goes on, and what is open has the rest of its time.
+    /// Resumes prepared transactions and restarts the timeouts of ongoing ones.
     fn on_loaded(&mut self, now: Now) -> Outcome {
         for (id, transaction) in self.transactions.busy() {
             match transaction.state {
@@ -126,7 +127,7 @@ impl StateMachine for Machine {
                 TransactionState::Ongoing => {
                     let timeout_ms = i64::from(transaction.timeout_ms);
                     let gone_ms = now.wall_ms.saturating_sub(transaction.started_ms);
-                    // A clock that was set back does not keep it open for longer.
+                    // Clamp, so that a clock that was set back does not extend the timeout.
                     let left_ms = timeout_ms.saturating_sub(gone_ms).clamp(0, timeout_ms.max(0));
                     // The grace period starts again, because the producer could not commit during the failover.
                     let at_ms = self.abort_deadline_ms(now, left_ms);
@@ -207,7 +208,7 @@ impl Machine {
         now.ms.saturating_add(timeout_ms).saturating_add(self.config.abort_grace_ms)
     }
 
-    /// The transactional id, if this is its producer.
+    /// Returns the state of a transactional ID if `producer` is its current producer.
     pub(super) fn of_producer(
         &self,
         transactional_id: &StrBytes,
@@ -221,10 +222,10 @@ impl Machine {
         }
     }
 
-    /// Writes what a client has made larger.
+    /// Writes a state that a client request has enlarged.
     ///
     /// # Errors
-    /// The log would refuse it, or what is written when the transaction ends.
+    /// This record, or the one that ends the transaction, would be too large for the log.
     fn write_if_it_fits(
         &mut self,
         out: &mut Outcome,
@@ -239,7 +240,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Writes what is known of an id from now on.
+    /// Writes and applies the new state of an ID.
     pub(super) fn write(&mut self, out: &mut Outcome, id: &StrBytes, next: Transaction) {
         let record = Record { transactional_id: owned_str(id), transaction: Some(next) };
         self.write_record(out, record);
@@ -251,7 +252,7 @@ impl Machine {
         out.records.push(record);
     }
 
-    /// Has a request wait until the transaction of its id is finished.
+    /// Parks a request until the transaction of its ID completes.
     pub(super) fn park(&mut self, now: Now, id: &StrBytes, event: Event) {
         let parked = self.parked.entry(owned_str(id)).or_default();
         if parked.is_empty() {
@@ -267,7 +268,7 @@ impl Machine {
     }
 }
 
-/// What is left to do for a decided transaction.
+/// Builds the marker task of a prepared transaction.
 pub(super) fn markers(
     id: &StrBytes,
     transaction: &Transaction,

@@ -1,4 +1,4 @@
-//! The state machine, asked step by step.
+//! Step-by-step tests of the transaction state machine.
 
 mod epochs;
 
@@ -22,7 +22,7 @@ const GRACE_MS: i64 = 10_000;
 const ABORTED_AFTER_MS: i64 = TIMEOUT_MS as i64 + GRACE_MS;
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 
-/// A machine, its log, and who has been told what.
+/// A state machine with its log and its output.
 struct World {
     config: Arc<TransactionConfig>,
     machine: Machine,
@@ -30,7 +30,7 @@ struct World {
     now: Now,
     tokens: u64,
     answers: Vec<(Token, Answer)>,
-    /// What is left to tell.
+    /// The marker tasks that have not run yet.
     orders: Vec<super::event::Markers>,
 }
 
@@ -59,7 +59,7 @@ impl World {
         self.orders.extend(outcome.orders);
     }
 
-    /// The event's answer, if it has come; or else its token.
+    /// Handles an event. Returns its response, or its token if the request is parked.
     fn ask(&mut self, event: impl FnOnce(Token) -> Event) -> Result<Answer, Token> {
         self.tokens += 1;
         let token = Token(self.tokens);
@@ -91,12 +91,12 @@ impl World {
         self.ask(|token| Event::Add(token, add_to(producer, partition)))
     }
 
-    /// As the leader of the partition does it.
+    /// Adds a partition as its leader would.
     fn add_now(&mut self, producer: Producer, partition: i32) -> Result<Answer, Token> {
         self.ask(|token| Event::AddNow(token, add_to(producer, partition)))
     }
 
-    /// As clients do that keep their epoch.
+    /// Ends the transaction without an epoch bump, as older clients do.
     fn end(&mut self, producer: Producer, decision: Decision) -> Result<Answer, Token> {
         self.end_as(TransactionVersion::default(), producer, decision)
     }
@@ -113,7 +113,7 @@ impl World {
         self.ask(|token| Event::End(token, end))
     }
 
-    /// All partitions have been told.
+    /// Completes all marker tasks.
     fn finish(&mut self) {
         for markers in std::mem::take(&mut self.orders) {
             let (transactional_id, producer) = (markers.transactional_id, markers.producer);
@@ -129,7 +129,7 @@ impl World {
         self.take(outcome);
     }
 
-    /// Another broker loads what is in the log.
+    /// Fails over to a new machine that replays the log.
     fn restart(&mut self) {
         self.machine = Machine::new(self.config.clone());
         self.log.iter().for_each(|record| self.machine.replay(record));
@@ -164,7 +164,7 @@ fn config() -> Arc<TransactionConfig> {
 
 const DONE: Result<Answer, Token> = Ok(Answer::Done(ErrorCode::None));
 
-/// The producer that has ended a transaction, or begun.
+/// A successful InitProducerId or EndTxn response.
 fn goes_on(producer: Producer) -> Result<Answer, Token> {
     Ok(Answer::Producer(Ok(producer)))
 }
@@ -224,7 +224,7 @@ fn wrong_calls_get_kafkas_errors() {
     assert_eq!(world.end(producer, Decision::Abort), fenced(ErrorCode::InvalidTxnState));
 }
 
-/// The log would refuse it, and all ids of the partition would be loaded again.
+/// If the log rejected the record, the whole partition would be reloaded.
 #[test]
 fn what_no_record_holds_is_refused_alone() {
     let mut world = World::new();
@@ -237,7 +237,7 @@ fn what_no_record_holds_is_refused_alone() {
     let answer = world.ask(|token| Event::Init(token, init));
     assert_eq!(answer, fenced(ErrorCode::InvalidRequest));
 
-    // With each length of a name another size is the last that fits.
+    // Each name length gives a different final record size.
     for length in 200..249 {
         let mut world = World::new();
         world.config = Arc::new(TransactionConfig {
@@ -263,7 +263,7 @@ fn what_no_record_holds_is_refused_alone() {
     }
 }
 
-/// Confluent's librdkafka#3928: the first answer is lost, and the repetition was fatal.
+/// Confluent's librdkafka#3928: the first response is lost, and the retry was fatal.
 #[test]
 fn a_producer_that_begins_anew_is_not_fenced_by_itself_but_by_a_rival() {
     let mut world = World::new();
@@ -345,7 +345,7 @@ fn who_waits_for_a_leader_that_is_away_is_answered_in_time() {
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Commit));
 }
 
-/// Its connection brings the answers of all transactions, in order.
+/// The leader's connection carries the responses for all transactions in order, so one wait would block them all.
 #[test]
 fn the_leader_of_a_partition_is_never_kept_waiting() {
     let mut world = World::new();
@@ -380,7 +380,7 @@ fn when_its_epochs_are_used_up_an_id_goes_on_with_another_producer_id() {
     assert_eq!(world.init(Some(first)), Ok(Answer::Producer(Err(ErrorCode::ProducerFenced))));
 }
 
-/// It would have no epoch left by which it could be fenced.
+/// Otherwise no epoch would be left to fence the producer.
 #[test]
 fn the_last_epoch_is_given_to_no_producer() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! What a secured node is told of its set-up, and what not.
+//! Tests of the security warnings at startup.
 
 use broker_config::Sources;
 use broker_config::first_users;
@@ -12,7 +12,7 @@ const AUTHORIZER: &str =
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"n\" user_node=\"n\" user_admin=\"a\";";
 
-/// One who is there, with the password `hush`, and one who was removed.
+/// Returns one existing user with the password `hush`, and one deleted user.
 fn users() -> ScramImage {
     let there = first_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
     let removed = MetadataRecord::RemoveUserScramCredential { user: "gone".into(), mechanism: 2 };
@@ -21,12 +21,12 @@ fn users() -> ScramImage {
     apply(&MetadataImage::default(), position, &records).unwrap().scram
 }
 
-/// What is said of a node with these settings.
+/// Returns the warnings for a node with these overrides.
 fn said(more: &[&str]) -> String {
     advice(&config(more), &NodeTls::default(), &users()).join("\n")
 }
 
-/// A node with two listeners for SASL with PLAIN, in a cluster, and these settings besides.
+/// Returns the config of a cluster node with two SASL/PLAIN listeners, plus the given overrides.
 fn config(more: &[&str]) -> BrokerConfig {
     let jaas = |listener: &str| format!("listener.name.{listener}.plain.sasl.jaas.config={PLAIN}");
     let mut overrides = vec![
@@ -60,7 +60,7 @@ fn a_cluster_that_would_not_form_is_told_the_line_that_mends_it() {
     assert!(anonymous.contains("as User:ANONYMOUS on listener CONTROLLER"), "{anonymous}");
 }
 
-/// It waits for them, although it reaches all.
+/// Such a node would wait for its peers forever, although it can reach them.
 #[test]
 fn a_node_that_does_not_listen_to_others_of_its_name_is_found_out() {
     let unknown = |more: &[&str]| unknown_here(&config(more), &NodeTls::default());

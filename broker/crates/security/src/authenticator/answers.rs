@@ -1,5 +1,5 @@
-//! The answers to SaslHandshake and SaslAuthenticate, for whoever listens: the broker, and a node that has yet to
-//! find its cluster.
+//! Builds SaslHandshake and SaslAuthenticate responses, for both the running broker and a node that is still
+//! bootstrapping.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,19 +12,19 @@ use crate::context::ConnectionInfo;
 use crate::sasl::exchange::{Framing, Now, Progress};
 use crate::sasl::mechanism::Refusal;
 
-/// From this version of SaslHandshake on messages come in SaslAuthenticate (KIP-152).
+/// The first SaslHandshake version after which SASL messages are wrapped in SaslAuthenticate (KIP-152).
 const VERSION_WITH_AUTHENTICATE: i16 = 1;
 
-/// An answer to somebody who may have to go.
+/// A response, and whether to close the connection after it.
 #[derive(Debug)]
 pub enum Ending<R> {
-    /// The connection goes on.
+    /// The connection stays open.
     Open(R),
-    /// It ends once this has left.
+    /// The connection is closed once the response is sent.
     Last(R),
 }
 
-/// The client names the mechanism by which he will say who he is.
+/// Handles a SaslHandshake request, in which the client selects a mechanism.
 pub async fn handshake(
     authenticator: &Arc<Authenticator>,
     client: &ConnectionInfo,
@@ -64,7 +64,7 @@ fn illegal_state() -> sasl_handshake::Response {
     sasl_handshake::Response { error_code, ..Default::default() }
 }
 
-/// A message of that mechanism. `wall_ms` is the time since 1970.
+/// Handles a SaslAuthenticate request. `wall_ms` is the Unix time in milliseconds.
 pub async fn authenticate(
     authenticator: &Authenticator,
     client: &ConnectionInfo,
@@ -95,7 +95,8 @@ pub async fn authenticate(
     }
 }
 
-/// The answer to a message of the mechanism without a request around it. There a refusal has no words: `None`.
+/// Handles a raw SASL message, as sent after SaslHandshake v0. Returns `None` on failure, because this framing cannot
+/// carry an error.
 pub async fn bare_message(
     authenticator: &Authenticator,
     client: &ConnectionInfo,
@@ -106,7 +107,7 @@ pub async fn bare_message(
     Some(progress.answer)
 }
 
-/// An error is what the client is told; the log is told more.
+/// Runs one step of the mechanism. An error holds the message for the client, and the details are logged.
 async fn step(
     authenticator: &Authenticator,
     client: &ConnectionInfo,

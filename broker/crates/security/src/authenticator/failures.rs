@@ -1,5 +1,5 @@
-//! Who is not let in, for the log: a line when somebody begins, and how often it was when he ends, or when he has
-//! guessed right, or after a minute.
+//! Rate-limits the logging of failed authentications. The first failure of a source is logged, and the number of
+//! repeats is logged after a minute or when that user authenticates.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -8,42 +8,42 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// For so long failures of a source are counted and not said.
+/// How long repeated failures of a source are counted instead of logged.
 pub(super) const WINDOW: Duration = Duration::from_secs(60);
 
-/// Sources that are counted, of users and of made-up names each; others are said each time, and then counted by the
-/// log itself.
+/// The maximum number of tracked sources, separately for existing and unknown users. Other failures go to the log
+/// directly, which has its own rate limit.
 const SOURCES_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    /// Who says a name that somebody has: no number of made-up ones hides him.
+    /// Failures for existing users. They are kept apart, so that made-up names cannot crowd them out.
     users: Mutex<Counts>,
     made_up: Mutex<Counts>,
 }
 
-/// How many failures of a source have not been said.
+/// The number of unlogged failures per source.
 type Counts = HashMap<Source, u64>;
 
-/// Somebody who tries to get in. Passwords are no part of it.
+/// The origin of authentication attempts. It never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Source {
     pub address: IpAddr,
     pub listener: Box<str>,
     pub mechanism: Box<str>,
-    /// Empty: he has not said it.
+    /// Empty if the client did not send a username.
     pub user: Box<str>,
-    /// There is such a user.
+    /// Whether the user exists.
     pub is_user: bool,
 }
 
-/// What is to be done about a failure.
+/// How a failure was recorded, which determines whether to log it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Noted {
-    /// It is to be said, and [`Failures::end`] asked when [`WINDOW`] is over.
+    /// Log it, and call [`FailureCounts::end`] after [`WINDOW`].
     First,
     Counted,
-    /// It is to be said: there are too many sources to count.
+    /// Log it, because there are too many sources to track.
     Uncounted,
 }
 
@@ -61,12 +61,12 @@ impl Failures {
         Noted::First
     }
 
-    /// How many there were since the last word of it. The next one is said.
+    /// Ends the window of `source` and returns its number of unlogged failures. Its next failure is logged again.
     pub(super) fn end(&self, source: &Source) -> u64 {
         self.of(source).lock().remove(source).unwrap_or(0)
     }
 
-    /// The same of all who have tried to be this user, and go on being counted.
+    /// Takes the unlogged failure counts of all sources for `user`. Their windows stay open.
     pub(super) fn of_user(&self, user: &str) -> Vec<(Source, u64)> {
         let mut counts = self.users.lock();
         let of_user =
@@ -79,7 +79,7 @@ impl Failures {
     }
 }
 
-/// What a stranger has sent, for the log: not more than so many characters, and all in one line.
+/// Truncates untrusted text to `chars_max` characters and replaces control characters, for logging.
 pub(super) fn shown(text: &str, chars_max: usize) -> String {
     let printable = |c: char| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c };
     text.chars().take(chars_max).map(printable).collect()
@@ -119,7 +119,7 @@ mod tests {
             assert_eq!(failures.note(&source(&number.to_string(), false)), Noted::First);
         }
         assert_eq!(failures.note(&source("one more", false)), Noted::Uncounted);
-        // None of these hides who guesses at a user.
+        // These sources must not hide password guessing against an existing user.
         let (alice, bob) = (source("alice", true), source("bob", true));
         let noted = [&alice, &alice, &alice, &bob].map(|source| failures.note(source));
         assert_eq!(noted, [Noted::First, Noted::Counted, Noted::Counted, Noted::First]);

@@ -1,4 +1,4 @@
-//! SASL where no broker answers: nodes that look for their cluster, or open their logs, let each other in too.
+//! SASL authentication before the broker is running, for connections between nodes during bootstrap and log recovery.
 
 use std::io;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use super::answers::{self, Ending};
 use crate::context::ConnectionInfo;
 use crate::sasl::exchange::Frame;
 
-/// What became of a frame.
+/// The result of passing a frame through the SASL exchange.
 #[derive(Debug)]
 pub enum Received {
-    /// It is no part of the exchange, and may be answered.
+    /// The frame is an ordinary request, which the caller handles.
     Request(Bytes),
-    /// It was; this is the answer.
+    /// The frame was part of the exchange. Send this response.
     Answered(Bytes),
-    /// It was, and the client is refused: the connection is to end once this has left.
+    /// Authentication failed. Send this response and close the connection.
     Refused(Bytes),
 }
 
-/// Takes what belongs to the exchange.
+/// Handles a frame if it is part of the SASL exchange, and otherwise returns it.
 ///
 /// # Errors
-/// Nothing of the kind may come now: the connection is to end.
+/// The frame is malformed or not allowed in this state. The caller must close the connection.
 pub async fn receive(
     authenticator: &Arc<Authenticator>,
     client: &ConnectionInfo,

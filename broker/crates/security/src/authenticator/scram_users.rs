@@ -1,7 +1,7 @@
-//! Whom SCRAM lets in, and what everybody else is asked.
+//! SCRAM credential lookup, with decoy credentials for unknown users.
 //!
-//! A name that nobody has is asked by a salt and a number of iterations that look like any other's and stay the same.
-//! Neither follows from a password: whoever can ask could else guess it at home.
+//! An unknown user gets a stable salt and iteration count that look like a real user's. Neither is derived from a
+//! password, which would allow offline guessing.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -22,21 +22,20 @@ use crate::delegation_tokens::TokenSecret;
 use crate::sasl::mechanism::{Credential, Login};
 use crate::sasl::scram::ScramUsers;
 
-/// What Kafka's tools give a password unless they are told otherwise.
+/// The default iteration count of Kafka's tools.
 pub(super) const ITERATIONS: NonZeroU32 = NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).unwrap();
 
-/// What such a password looks like.
+/// The shape of a credential that Kafka's tools create by default.
 const USUAL: ScramShape =
     ScramShape { iterations: ITERATIONS.get().cast_signed(), salt_bytes: None };
 
-/// More shapes of passwords are not imitated: each costs a digest with every login.
+/// The maximum number of credential shapes to imitate. Each costs one HMAC per authentication.
 const SHAPES_MAX: usize = 100;
 
-/// Whom SCRAM lets in on one listener: the users in the metadata, and besides whoever has the password of this node,
-/// as long as the metadata has never known its user.
+/// The SCRAM users of one listener: those in the metadata, plus this node's configured user if the metadata has never
+/// contained it.
 ///
-/// Without the second no cluster could begin whose nodes log in by SCRAM: who is to agree on its first users is not
-/// let in yet.
+/// Without the configured user, nodes that use SCRAM could not form the quorum that creates the first users.
 #[derive(Debug)]
 pub(super) struct KnownUsers {
     pub(super) authenticator: Arc<Authenticator>,
@@ -101,10 +100,10 @@ pub(super) struct SaltParameters {
     iterations: NonZeroU32,
 }
 
-/// Makes up what is asked of a name that has no credential.
+/// Generates salts and iteration counts for unknown users.
 #[derive(Debug)]
 pub(super) struct Decoys {
-    /// Until the metadata names a broker.
+    /// A random key, used until the metadata contains a broker.
     alone: hmac::Key,
 }
 
@@ -116,8 +115,9 @@ impl Default for Decoys {
 
 impl Decoys {
     fn key(&self, image: &MetadataImage) -> hmac::Key {
-        // All nodes have to ask alike: else whoever compares two finds out who exists. The id of a directory is
-        // random, known to all of them, and shown only to who may describe the cluster, who can ask for its users too.
+        // All nodes must generate the same decoys, or comparing two nodes would reveal which users exist. A log
+        // directory ID is random, known to all nodes, and visible only with Describe on the cluster, which also allows
+        // listing the users.
         let shared = image.brokers.iter().find_map(|broker| broker.log_dirs.iter().min());
         shared.map_or_else(|| self.alone.clone(), |id| key(id.as_bytes()))
     }
@@ -136,9 +136,10 @@ impl Decoys {
             let look = format!("{iterations} {}", salt_bytes.unwrap_or(0));
             hmac::sign(&key, format!("{look} {of} {name}").as_bytes())
         };
-        // It looks like somebody's, or the look would tell who exists. Each name takes the shape that it likes best:
-        // when another comes or goes few change, and those wholly, as if they had a new password.
-        // The choice ignores the mechanism, because a real user's two credentials usually have the same shape.
+        // A decoy must have the shape of a real credential, or the shape would reveal which users exist. Rendezvous
+        // hashing picks the shape, so adding or removing one changes few decoys, and those change completely, as after
+        // a password change. The choice ignores the mechanism, because a real user's two credentials usually have the
+        // same shape.
         let likes = |shape: &ScramShape| secret("likes", shape).as_ref().to_vec();
         let shapes = image.scram.shapes(mechanism.code()).take(SHAPES_MAX);
         let shape = shapes.max_by_key(likes).unwrap_or(USUAL);
@@ -158,11 +159,11 @@ fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
-/// The keys of this node's own passwords, which take a millisecond to make.
+/// Caches the SCRAM keys of this node's own passwords, which take a millisecond to derive.
 #[derive(Default)]
 pub(super) struct OwnKeys(Mutex<Vec<(SaslIdentity, ScramKeys)>>);
 
-/// Towards brokers and controllers, before and after a change.
+/// Enough for the broker and controller credentials, before and after a change.
 const OWN_KEYS_MAX: usize = 4;
 
 impl OwnKeys {

@@ -1,4 +1,4 @@
-//! Users of the metadata, as they come and go while they are connected.
+//! Tests of SCRAM users and delegation tokens that change while clients are connected.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
 
 const NOW_MS: i64 = 1000;
 
-/// A node whose own user is `node`, and the metadata it follows.
+/// An authenticator whose node user is `node`, and its metadata.
 struct World {
     authenticator: Arc<Authenticator>,
     image: Arc<MetadataImage>,
@@ -88,7 +88,7 @@ impl World {
         ConnectionInfo::new(1, &at, ([127, 0, 0, 1], 1).into())
     }
 
-    /// A token of alice's, and its secret.
+    /// Creates a token owned by alice and returns its secret.
     fn make_token(&mut self, id: &str, expiration_timestamp_ms: i64) -> String {
         self.commit(MetadataRecord::DelegationToken(DelegationToken {
             token_id: id.into(),
@@ -102,7 +102,7 @@ impl World {
         BASE64_STANDARD.encode(TokenSecret::of_sasl(&self.config).unwrap().hmac(id))
     }
 
-    /// `None`: he is not let in.
+    /// Returns `None` if authentication fails.
     fn log_in(&self, user: &str, password: &str) -> Option<ConnectionInfo> {
         let client = self.converse(&ScramClient::new(MECHANISM, user, password, "abc"))?;
         assert_eq!(&*client.principal().name, user);
@@ -124,7 +124,7 @@ impl World {
         Some(client)
     }
 
-    /// What a stranger is told who says this name: the salt and the number of iterations.
+    /// Returns the salt and iteration count that the server sends for this username.
     fn asks(&self, user: &str) -> String {
         let client = self.connect();
         self.authenticator.begin(&client, MECHANISM.name(), Framing::Requests).unwrap();
@@ -156,7 +156,7 @@ fn a_user_is_gone_with_his_next_request_and_a_changed_password_is_no_removal() {
         world.authenticator.confirm(&alice, || NOW_MS).is_err(),
         "a delayed request must fail too"
     );
-    // Made again before she says anything: she has to show the new password all the same.
+    // Recreating the user before the next request does not restore the old session.
     world.set_password("alice", "3");
     assert!(!world.serves(&alice));
     assert!(world.serves(&bob));
@@ -183,7 +183,7 @@ fn a_node_whose_user_was_removed_does_not_get_in_by_its_settings() {
     world.remove("node");
     assert!(!world.serves(&early));
     assert!(world.log_in("node", "node-secret").is_none());
-    // Nor after a restart, when all that is left is a snapshot.
+    // The same holds after a restart from a snapshot.
     let mut again = World::new();
     let early = again.log_in("node", "node-secret").unwrap();
     let mut records = Vec::new();
@@ -193,7 +193,7 @@ fn a_node_whose_user_was_removed_does_not_get_in_by_its_settings() {
     assert!(again.log_in("node", "node-secret").is_none());
 }
 
-/// Who compares two nodes, or asks twice, does not find out who exists; and nothing follows from a password.
+/// Comparing nodes or repeating a request must not reveal which users exist. Decoys must not depend on a password.
 #[test]
 fn names_that_nobody_has_are_asked_alike_by_all_nodes() {
     let mut nodes = [World::new(), World::new()];
@@ -240,7 +240,7 @@ fn names_that_nobody_has_look_like_those_of_users_also_when_another_comes() {
     let after = ask(&world);
     let changed: Vec<_> = before.iter().zip(&after).filter(|(one, other)| one != other).collect();
     assert!((1..60).contains(&changed.len()));
-    // Who has changed has changed as bob would by a new password.
+    // Every decoy that changed now has the shape of bob's credential.
     assert!(changed.iter().all(|(_, asked)| look(asked) == (64, "9000".to_owned())));
 }
 
@@ -255,14 +255,14 @@ fn a_token_lets_in_as_its_owner_until_it_expires_or_is_removed() {
     assert!(world.serves(&holder));
     assert!(world.show_token("lasting", &over).is_none());
     assert!(world.show_token("unknown", &secret).is_none());
-    // A token is no password, and a password no token.
+    // Tokens and passwords are not interchangeable.
     assert!(world.log_in("lasting", &secret).is_none());
     world.set_password("bob", "1");
     assert!(world.show_token("bob", "1").is_none());
     assert!(!world.log_in("bob", "1").unwrap().is_by_delegation_token());
 
     assert!(world.show_token("over", &over).is_none());
-    // Its owner has moved its end up.
+    // The owner shortens the token's expiry.
     world.make_token("lasting", NOW_MS - 1);
     assert!(!world.serves(&holder));
     world.make_token("lasting", 2 * NOW_MS);

@@ -1,4 +1,4 @@
-//! What is said of changes, and what not.
+//! Tests of the log of administrative changes.
 
 use controller::ApiError;
 use controller::command::{

@@ -1,5 +1,4 @@
-//! What the claims of a verified token must say, by the rules of Kafka's `BrokerJwtValidator`. Pure: the time
-//! is a parameter.
+//! Validates the claims of a verified JWT, following the rules of Kafka's `BrokerJwtValidator`.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +8,14 @@ use serde_json::Value;
 
 use super::jws::Object;
 
-/// Whom a token names, and until when.
+/// The subject and expiry of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
     pub name: String,
     pub expires_ms: i64,
 }
 
-/// Why the claims are not enough. Nothing of the token is in it but what the provider says of itself.
+/// The reason why the claims are invalid. The message contains no token data except the audience and the issuer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
     #[error("it has no claim {0:?} of the expected type")]
@@ -37,10 +36,10 @@ pub enum ClaimError {
     PaddedSubject(String),
 }
 
-/// Whom the claims name, if they are as this broker expects them.
+/// Validates the claims and returns the subject and expiry.
 ///
 /// # Errors
-/// [`ClaimError`].
+/// A required claim is missing or invalid, or the token is expired or not yet valid.
 pub fn check(rules: &ClaimRules, claims: &Object, now_ms: i64) -> Result<Bearer, ClaimError> {
     let now = now_ms.div_euclid(1000);
     let expires = seconds(claims, "exp")?;
@@ -102,7 +101,7 @@ fn check_issuer(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
     }
 }
 
-/// Nobody asks for scopes; Kafka refuses lists that make no sense.
+/// Rejects duplicate and empty scopes, as Kafka does. Scopes are not otherwise used.
 fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
     let name = &rules.scope_claim_name;
     let scopes = match claims.get(name) {
@@ -118,7 +117,7 @@ fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
     if scopes.iter().all(is_new) { Ok(()) } else { Err(ClaimError::Scope(name.clone())) }
 }
 
-/// A time in seconds since 1970; what is below a second does not count.
+/// Reads a time claim as whole seconds since the Unix epoch.
 fn seconds(claims: &Object, name: &str) -> Result<i64, ClaimError> {
     let found = claims.get(name);
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at i64::MAX")]

@@ -1,17 +1,18 @@
-//! What a client says first by OAUTHBEARER (RFC 7628): a token, for whom it speaks, and extensions. Read
-//! as Kafka reads it, which is looser than the RFC.
+//! The OAUTHBEARER client initial response (RFC 7628): a token, an authorization ID and extensions. The parser follows
+//! Kafka, which is more lenient than the RFC.
 
-/// The bytes that stand between the parts.
+/// The separator between key-value pairs (`kvsep`).
 const SEPARATOR: char = '\u{1}';
 
+/// A parsed client initial response.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FirstMessage<'a> {
-    /// Empty: whoever the token names.
+    /// If empty, the token's subject is used.
     pub authorization_id: &'a str,
     pub token: &'a str,
 }
 
-/// Kafka's words for what is no such message. Only the log gets them.
+/// A malformed initial response, with Kafka's error message. It is logged but not sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     #[error("Invalid OAUTHBEARER client first message")]
@@ -25,10 +26,12 @@ pub enum Malformed {
 }
 
 impl<'a> FirstMessage<'a> {
+    /// Parses an initial response.
+    ///
     /// # Errors
-    /// [`Malformed`].
+    /// The message is malformed or has no bearer token.
     pub fn parse(message: &'a [u8]) -> Result<Self, Malformed> {
-        // Everything that may stand there is ASCII.
+        // A valid message is pure ASCII.
         let text = std::str::from_utf8(message).map_err(|_| Malformed::Message)?;
         let rest = text.strip_prefix("n,").ok_or(Malformed::Message)?;
         let (name, pairs) = rest.split_once(',').ok_or(Malformed::Message)?;
@@ -39,7 +42,7 @@ impl<'a> FirstMessage<'a> {
         };
         let pairs = pairs.strip_prefix(SEPARATOR).and_then(|pairs| pairs.strip_suffix(SEPARATOR));
         let mut auth = None;
-        // Each pair has a separator behind it.
+        // Each pair ends with a separator.
         let pairs = pairs.ok_or(Malformed::Message)?;
         if !pairs.is_empty() {
             let pairs = pairs.strip_suffix(SEPARATOR).ok_or(Malformed::Message)?;
@@ -58,7 +61,7 @@ impl<'a> FirstMessage<'a> {
     }
 }
 
-/// `Bearer TOKEN`
+/// Extracts the token from `Bearer TOKEN`.
 fn token(auth: &str) -> Result<&str, Malformed> {
     let (scheme, rest) = auth.split_once(' ').ok_or(Malformed::Auth)?;
     let token = rest.trim_start_matches(' ');
@@ -72,7 +75,7 @@ fn token(auth: &str) -> Result<&str, Malformed> {
     if scheme.eq_ignore_ascii_case("bearer") { Ok(token) } else { Err(Malformed::Scheme) }
 }
 
-/// A name in which `,` and `=` are written as `=2C` and `=3D`.
+/// Returns whether `name` is a `saslname`, in which `,` and `=` are escaped as `=2C` and `=3D`.
 fn is_sasl_name(name: &str) -> bool {
     let plain = name.replace("=2C", "").replace("=3D", "");
     !name.is_empty() && plain.chars().all(|c| matches!(c, '\u{1}'..='\u{7f}') && c != '=')
@@ -96,7 +99,7 @@ mod tests {
             ("n,,\u{1}auth=Bearer a.b-c_~+/9==\u{1}\u{1}", "", "a.b-c_~+/9=="),
             ("n,a=alice,\u{1}auth=bearer   x\u{1}\u{1}", "alice", "x"),
             ("n,a=a=2Cb=3D,\u{1}host=a b=c\u{1}auth=Bearer x\u{1}\u{1}", "a=2Cb=3D", "x"),
-            // The last one counts, as in a map.
+            // The last duplicate key wins.
             ("n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}", "", "y"),
         ] {
             let expected = FirstMessage { authorization_id, token };

@@ -1,4 +1,4 @@
-//! The three parts of a token: `HEADER.CLAIMS.SIGNATURE`, each in base64 for URLs (RFC 7515).
+//! Parses a JWT in compact form: `HEADER.CLAIMS.SIGNATURE`, each part base64url-encoded (RFC 7515).
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::Engine as _;
 use serde_json::{Map, Value};
 
-/// What a JSON object holds.
+/// A JSON object.
 pub type Object = Map<String, Value>;
 
-/// Some providers pad what they write, and Java does not mind.
+/// Accepts padding, because some providers add it and Java allows it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
     GeneralPurposeConfig::new()
@@ -22,16 +22,17 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// hundred times its size in memory. Identity providers put at most a few hundred groups into a token.
 const JSON_VALUES_MAX: usize = 10_000;
 
-/// A token that nobody has verified yet.
+/// A parsed but unverified JWT.
 #[derive(Debug)]
 pub struct Jws<'a> {
     pub header: Object,
     pub claims: Object,
-    /// The bytes that are signed.
+    /// The signing input, `HEADER.CLAIMS`.
     pub signed: &'a str,
     pub signature: Vec<u8>,
 }
 
+/// The reason why a token cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoJws {
     #[error("it does not have three parts")]
@@ -47,8 +48,10 @@ pub enum NoJws {
 }
 
 impl<'a> Jws<'a> {
+    /// Parses a token without verifying it.
+    ///
     /// # Errors
-    /// [`NoJws`].
+    /// The token is malformed or has too many JSON values.
     pub fn parse(token: &'a str) -> Result<Self, NoJws> {
         let (signed, signature) = token.rsplit_once('.').ok_or(NoJws::Parts)?;
         let (header, claims) = signed.split_once('.').ok_or(NoJws::Parts)?;
@@ -63,13 +66,14 @@ impl<'a> Jws<'a> {
         })
     }
 
-    /// For how long it is good, if it says that. Who shows it himself need not verify it.
+    /// Returns the remaining lifetime according to the `exp` claim. A client uses this on its own token, without
+    /// verifying it.
     pub fn life(&self, now_ms: i64) -> Option<Duration> {
         let expires = self.claims.get("exp")?.as_f64()?;
         Some(Duration::try_from_secs_f64(expires - now_ms as f64 / 1000.0).unwrap_or_default())
     }
 
-    /// A string of the header.
+    /// Returns a string field of the header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.header.get(name).and_then(Value::as_str)
     }
@@ -84,10 +88,10 @@ fn parse_object(part: &str) -> Result<Object, NoJws> {
     serde_json::from_slice(&json).map_err(|_| NoJws::Json)
 }
 
-/// Bytes of a token or of a key.
+/// Decodes base64url, with or without padding.
 ///
 /// # Errors
-/// [`NoJws::Base64`].
+/// The text is not valid base64url.
 pub fn decode(text: &str) -> Result<Vec<u8>, NoJws> {
     BASE64.decode(text).map_err(|_| NoJws::Base64)
 }

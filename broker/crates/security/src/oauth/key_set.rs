@@ -1,7 +1,7 @@
-//! The public keys of an identity provider (RFC 7517), and whether one of them has signed a token.
+//! The JSON Web Key Set of an identity provider (RFC 7517), and JWT signature verification.
 //!
-//! Which algorithms may be used follows from the key, never from the token alone: a token that says
-//! `none`, or that takes a public key for a shared secret, finds no key. Shared secrets are no keys here.
+//! The key determines the allowed algorithms, never the token alone. A token with `alg=none`, or one that uses a public
+//! key as an HMAC secret, matches no key. Symmetric keys are not supported.
 
 use aws_lc_rs::signature::{
     self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
@@ -10,13 +10,13 @@ use serde_json::Value;
 
 use super::jws::{Jws, Object, decode};
 
-/// Keys that are tried for a token which does not say which one it means. Providers have two or three.
+/// The maximum number of keys to try for a token without a `kid`. Providers typically have two or three.
 const KEYS_TRIED_MAX: usize = 8;
 
-/// What the log gets of a text that a stranger has made up.
+/// The maximum number of characters of untrusted text to log.
 const SHOWN_MAX: usize = 80;
 
-/// The public keys in force.
+/// A set of public keys for verifying signatures.
 #[derive(Debug, Default)]
 pub struct KeySet {
     keys: Vec<Key>,
@@ -25,7 +25,7 @@ pub struct KeySet {
 #[derive(Debug)]
 struct Key {
     id: Option<String>,
-    /// The only algorithm that it is for, if it says one.
+    /// The key's `alg`, which restricts it to that algorithm.
     algorithm: Option<String>,
     material: Material,
 }
@@ -66,10 +66,10 @@ static CURVES: [Curve; 3] = [
     },
 ];
 
-/// Why no key vouches for a token.
+/// The reason why a token's signature could not be verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unverified {
-    /// The provider may have made the key a moment ago.
+    /// No key matches. The provider may have just rotated its keys.
     #[error("the identity provider has no key for it (kid {kid:?}, alg {algorithm:?})")]
     NoKey { kid: Option<String>, algorithm: String },
     #[error("its signature is invalid")]
@@ -79,10 +79,10 @@ pub enum Unverified {
 }
 
 impl KeySet {
-    /// Reads `{"keys": [...]}`. Keys that are for something else, or of a kind that is not known, are left out.
+    /// Parses `{"keys": [...]}`. Keys that are not for signatures or have an unknown type are skipped.
     ///
     /// # Errors
-    /// What is wrong with the whole.
+    /// The JSON is malformed or has no usable key.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let keys =
@@ -95,10 +95,10 @@ impl KeySet {
         Ok(Self { keys })
     }
 
-    /// Whether one of the keys has signed this token.
+    /// Verifies the signature of a token.
     ///
     /// # Errors
-    /// [`Unverified`].
+    /// No key matches, the signature is invalid, or the token has a `crit` header.
     pub fn verify(&self, jws: &Jws<'_>) -> Result<(), Unverified> {
         if let Some(critical) = jws.header.get("crit") {
             return Err(Unverified::Critical(shown(&critical.to_string())));
@@ -133,7 +133,7 @@ impl Key {
                 let curve = CURVES.iter().find(|curve| text("crv") == Some(curve.name))?;
                 let mut point = vec![4];
                 for coordinate in [bytes("x")?, bytes("y")?] {
-                    // Some leave zeros out at the front.
+                    // Some providers omit leading zeros.
                     let missing = curve.coordinate_bytes.checked_sub(coordinate.len())?;
                     point.extend(std::iter::repeat_n(0, missing));
                     point.extend(coordinate);

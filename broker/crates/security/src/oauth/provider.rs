@@ -1,7 +1,7 @@
-//! Where the keys of an identity provider come from: a URL, or a file. A thread of its own reads them again
-//! from time to time, and at once when a token names a key that is not known.
+//! Loads the JWKS of an identity provider from a URL or a file. A background thread refreshes it periodically, and
+//! early if a token uses an unknown key.
 //!
-//! A provider that does not answer keeps nobody out whose key is known: the last keys stay.
+//! If a refresh fails, the previous keys stay in use.
 
 use std::io::Read as _;
 use std::sync::{Arc, Weak};
@@ -16,30 +16,30 @@ use storage::attempt;
 use super::key_set::KeySet;
 use crate::http_client::agent;
 
-/// Providers have some kilobytes of keys.
+/// The size limit of a JWKS, which typically has a few kilobytes.
 const KEYS_BYTES_MAX: u64 = 1 << 20;
 
-/// A provider that needs longer does not answer; jose4j, which Kafka uses, waits as long.
+/// The timeout of a JWKS request. It matches jose4j, which Kafka uses.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
-/// Tokens with made-up keys do not have a provider asked more often than this.
+/// The minimum time between refreshes triggered by unknown keys, so that forged tokens cannot flood the provider.
 const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A file is read as often, whatever the interval for URLs: nobody is bothered by it.
+/// The maximum refresh interval for a file, which is cheap to read.
 const FILE_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Settings may say less, which would be all that a core does, or more than a clock can count.
+/// Bounds for the configured delays. A shorter one would busy-loop, and a longer one could overflow `Instant`.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// An identity provider as this broker knows it.
+/// The cached keys of one identity provider.
 #[derive(Debug)]
 pub struct Provider {
     keys: ArcSwap<KeySet>,
     wishes: Arc<Wishes>,
 }
 
-/// What the thread waits for.
+/// Wakes the refresh thread.
 #[derive(Debug, Default)]
 struct Wishes {
     state: Mutex<Wish>,
@@ -50,14 +50,14 @@ struct Wishes {
 enum Wish {
     #[default]
     Nothing,
-    /// A token names a key that is not known.
+    /// A token uses an unknown key.
     Keys,
-    /// Nobody asks for keys any more.
+    /// The provider was dropped.
     End,
 }
 
 impl Provider {
-    /// Starts to look after the keys. Until they are there every token is refused.
+    /// Starts the refresh thread. All tokens are rejected until the keys are loaded.
     pub fn start(source: KeySource, pace: Pace) -> Arc<Self> {
         let wishes = Arc::new(Wishes::default());
         let provider = Arc::new(Self { keys: ArcSwap::default(), wishes: wishes.clone() });
@@ -71,12 +71,12 @@ impl Provider {
         provider
     }
 
-    /// The keys in force.
+    /// Returns the current keys.
     pub fn keys(&self) -> Arc<KeySet> {
         self.keys.load_full()
     }
 
-    /// Has the keys read soon: a token names one that is not there.
+    /// Requests an early refresh, because a token uses an unknown key.
     pub fn miss_key(&self) {
         self.wishes.tell(Wish::Keys);
     }
@@ -94,7 +94,7 @@ impl Wishes {
         self.changed.notify_one();
     }
 
-    /// Waits for a wish until then. Who only misses a key waits at least for the other time.
+    /// Waits until `until` or a request. A refresh request is delayed until `earliest_refresh`.
     fn wait(&self, until: Instant, for_keys: Instant) -> Wish {
         let mut state = self.state.lock();
         loop {
@@ -115,7 +115,7 @@ impl Wishes {
     }
 }
 
-/// The thread.
+/// The state of the refresh thread.
 struct Keeper {
     source: KeySource,
     pace: Pace,
@@ -137,7 +137,7 @@ impl Keeper {
                     interval(&self.source, self.pace)
                 }
                 Err(why) => {
-                    // Once for each time that it goes wrong, not for each attempt.
+                    // Log only the first of consecutive failures.
                     if failed == 0 {
                         let source = name(&self.source);
                         tracing::warn!(
@@ -157,7 +157,7 @@ impl Keeper {
         }
     }
 
-    /// Puts new keys into force.
+    /// Parses and installs the keys, if they have changed.
     fn take(
         &self,
         bytes: Vec<u8>,
@@ -200,7 +200,7 @@ fn read(source: &KeySource) -> Result<Vec<u8>, String> {
 }
 
 fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, String> {
-    // Authorities are renewed too: they are read each time.
+    // Reload the CAs for each request, because they can be rotated too.
     let agent = agent(url, truststore, ANSWER_MAX)?;
     let mut answer = agent.get(url).call().map_err(|error| error.to_string())?;
     let body = answer.body_mut().with_config().limit(KEYS_BYTES_MAX);

@@ -1,5 +1,5 @@
-//! OAUTHBEARER as a mechanism of SASL: the client shows his token; if it is refused he is told why, says that he has
-//! understood, and then the exchange fails.
+//! The server side of SASL/OAUTHBEARER. If the client's token is rejected, the server sends an error challenge, the
+//! client acknowledges it, and then authentication fails.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use super::Validator;
 use super::first_message::FirstMessage;
 use crate::sasl::{Credential, Login, Mechanism, Refusal, Step};
 
-/// What a client says who has been told why his token is refused.
+/// The client's acknowledgement of an error challenge.
 const UNDERSTOOD: &[u8] = b"\x01";
 
-/// The validators of all listeners, each of which looks after the keys of a provider.
+/// The token validators of all listeners. Each refreshes the keys of one identity provider.
 #[derive(Debug, Default)]
 pub struct Validators(Mutex<Vec<(OauthConfig, Arc<Validator>)>>);
 
 impl Validators {
-    /// Starts those that these settings want, and ends the others.
+    /// Starts the validators that `config` needs and stops the others.
     pub fn follow(&self, config: &SaslConfig) {
         let mut started = self.0.lock();
         started.retain(|(of, _)| config.oauth().any(|wanted| wanted == of));
@@ -30,7 +30,7 @@ impl Validators {
         }
     }
 
-    /// The one of these settings. A listener whose settings changed a moment ago gets one of its own.
+    /// Returns the validator for `config`. If the config has just changed, it starts a temporary one.
     pub fn of(&self, config: &OauthConfig) -> Arc<Validator> {
         let started = self.0.lock();
         let known = started.iter().find(|(of, _)| of == config).map(|(_, one)| one.clone());
@@ -38,15 +38,16 @@ impl Validators {
     }
 }
 
-/// The server's side of one exchange.
+/// The server side of one OAUTHBEARER exchange.
 #[derive(Debug)]
 pub struct OauthServer {
     validator: Arc<Validator>,
-    /// Why the token was refused, as the client has been told it.
+    /// The rejection to return once the client acknowledges the error challenge.
     refused: Option<Refusal>,
 }
 
 impl OauthServer {
+    /// Starts an exchange that validates tokens with `validator`.
     pub fn new(validator: Arc<Validator>) -> Self {
         Self { validator, refused: None }
     }
@@ -84,7 +85,7 @@ impl Mechanism for OauthServer {
         Ok(Step::Done { answer: Vec::new(), login })
     }
 
-    /// A token that was refused names nobody.
+    /// A rejected token has no trustworthy username.
     fn claims(&self) -> Option<&str> {
         None
     }

@@ -1,4 +1,4 @@
-//! Signed tokens, with real keys of each kind.
+//! Tests of signed tokens, with real keys of each type.
 
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rand::SystemRandom;
@@ -95,7 +95,7 @@ fn each_kind_of_key_vouches_for_its_own_tokens() {
     let set = key_set(&keys);
     for token in &tokens {
         assert_eq!(signed(token, &rules(), &set, NOW_MS), alice);
-        // Other claims under the same signature.
+        // Change the claims but keep the signature.
         let (header, rest) = token.split_once('.').unwrap();
         let mallory = base64(claims().to_string().replace("alice", "admin"));
         let forged = format!("{header}.{mallory}.{}", rest.split_once('.').unwrap().1);
@@ -104,7 +104,7 @@ fn each_kind_of_key_vouches_for_its_own_tokens() {
     }
 }
 
-/// What has broken others: `none`, and the public key as a shared secret.
+/// Covers the classic JWT attacks: `alg=none`, and using the public key as an HMAC secret.
 #[test]
 fn a_token_does_not_choose_how_it_is_verified() {
     let rsa = Rsa::new();

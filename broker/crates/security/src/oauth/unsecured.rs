@@ -1,6 +1,5 @@
-//! Tokens that nobody has signed: whoever can write JSON is whom he likes. For development, and only where the
-//! JAAS settings ask for it (`unsecured...` options). The rules are those of Kafka's
-//! `OAuthBearerUnsecuredValidatorCallbackHandler`.
+//! Unsigned OAUTHBEARER tokens, with which any client can claim any identity. They are for development only, and must
+//! be enabled with `unsecured...` JAAS options. The rules match Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +10,17 @@ use serde_json::Value;
 use super::claims::Bearer;
 use super::jws::{Jws, Object};
 
-/// Why a token is refused, and the scope that it lacks.
+/// The reason why an unsigned token is rejected, and the required scope if that is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unacceptable {
     pub why: &'static str,
     pub missing_scope: Option<String>,
 }
 
-/// Whom a token names.
+/// Validates an unsigned token and returns its subject and expiry.
 ///
 /// # Errors
-/// [`Unacceptable`].
+/// The token is malformed, signed or expired, or it lacks the principal claim or a required scope.
 pub fn check(rules: &UnsecuredRules, token: &str, now_ms: i64) -> Result<Bearer, Unacceptable> {
     let refuse = |why| Unacceptable { why, missing_scope: None };
     let jws = Jws::parse(token).map_err(|_| refuse("it is not a valid JWT"))?;

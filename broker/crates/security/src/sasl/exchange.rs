@@ -1,9 +1,8 @@
-//! The exchange by which a connection comes to have a name, as a state machine: SaslHandshake, then
-//! SaslAuthenticate (KIP-152) or bare messages (KIP-43) until the mechanism is satisfied; later the same again if
-//! what the client has shown is valid for some time only (KIP-368).
+//! The SASL state machine of a connection: SaslHandshake, then SaslAuthenticate (KIP-152) or raw messages (KIP-43)
+//! until the mechanism completes. A session with a limited lifetime repeats this to re-authenticate (KIP-368).
 //!
-//! Until then nothing is taken but ApiVersions, once, and these. A connection never changes its principal or its
-//! mechanism, and one that was refused takes nothing any more.
+//! Before authentication, only these requests and one ApiVersions are allowed. The principal and the mechanism of a
+//! connection never change. After a failure, all frames are rejected.
 
 use std::time::{Duration, Instant};
 
@@ -13,69 +12,69 @@ use protocol_codec::ApiKey;
 use super::mechanism::{Credential, Login, Mechanism, Refusal, Step};
 use super::revocations::Revoked;
 
-/// Clients need five at most; a stranger shall not go on for ever.
+/// The maximum number of frames before authentication completes. Clients need at most five.
 const FRAMES_MAX: u8 = 32;
 
-/// Nobody authenticates again more often, as in Kafka.
+/// The minimum time between re-authentications, as in Kafka.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Where a connection stands.
+/// The SASL state of one connection.
 #[derive(Debug, Default)]
 pub struct Exchange {
     state: State,
-    /// Frames of who has yet to say who he is, or says it again. They are counted from the last handshake on.
+    /// The number of frames received during authentication. Each handshake resets it.
     frames: u8,
 }
 
 #[derive(Debug, Default)]
 enum State {
-    /// ApiVersions may come, or a handshake.
+    /// Expects ApiVersions or SaslHandshake.
     #[default]
     Begun,
-    /// ApiVersions has been answered.
+    /// ApiVersions was handled. Expects SaslHandshake.
     Versions,
     Authenticating {
         mechanism: SaslMechanism,
         server: Box<dyn Mechanism>,
         framing: Framing,
         as_of: u64,
-        /// Who he is already; he says it again.
+        /// The existing session, during re-authentication.
         again: Option<Session>,
     },
     Known(Session),
     Refused,
 }
 
-/// How the messages of a mechanism come.
+/// The framing of SASL messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// Nothing around them but the length: after version 0 of SaslHandshake.
+    /// Only a length prefix, after SaslHandshake v0.
     Bare,
-    /// In SaslAuthenticate.
+    /// Wrapped in SaslAuthenticate requests.
     Requests,
 }
 
-/// A client who is known.
+/// An authenticated session.
 #[derive(Clone, Debug)]
 struct Session {
     mechanism: SaslMechanism,
     login: Login,
-    /// What he has shown was valid at this position of the metadata log.
+    /// The metadata log position at which the credential was last validated.
     as_of: u64,
     ends_at: Option<Instant>,
-    /// When he last began to authenticate again.
+    /// When the last re-authentication started.
     renewed_at: Option<Instant>,
 }
 
-/// What a frame is.
+/// The type of an incoming frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame {
     Request,
-    /// A message of the mechanism without a request around it.
+    /// A raw SASL message without a request header.
     Bare,
 }
 
-/// Why a frame ends its connection without an answer.
+/// The reason why a frame closes the connection without a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unexpected {
     #[error(
@@ -93,22 +92,23 @@ pub enum Unexpected {
     Revoked,
 }
 
-/// What a message of the client leads to.
+/// The result of processing one SASL message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub answer: Vec<u8>,
-    /// Set when the client is known now.
+    /// Set if authentication is now complete.
     pub known: Option<Known>,
 }
 
+/// A completed authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
     pub login: Login,
-    /// How long this holds; `None`: for ever.
+    /// The session lifetime. `None` means unlimited.
     pub lifetime: Option<Duration>,
 }
 
-/// The time, as a clock and as a date.
+/// The current monotonic time and Unix time.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     pub instant: Instant,
@@ -116,8 +116,11 @@ pub struct Now {
 }
 
 impl Exchange {
-    /// Judges a frame before anything else looks at it. `api` is its first two bytes; for `still_valid` see
-    /// [`Exchange::confirm`].
+    /// Checks whether a frame is allowed in the current state. `api` is its first two bytes. For `still_valid`, see
+    /// [`SaslExchange::confirm`].
+    ///
+    /// # Errors
+    /// The frame is not allowed, or the session has expired or was revoked.
     pub fn admit(
         &mut self,
         api: Option<i16>,
@@ -142,7 +145,7 @@ impl Exchange {
             (State::Authenticating { framing: Framing::Bare, .. }, _) => Ok(Frame::Bare),
             (State::Begun, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
             | (State::Versions, Some(ApiKey::SaslHandshake))
-            // A handshake is out of turn then, and is told so.
+            // A second handshake is admitted so that it gets an error response.
             | (
                 State::Authenticating { .. },
                 Some(ApiKey::SaslAuthenticate | ApiKey::SaslHandshake),
@@ -154,7 +157,7 @@ impl Exchange {
         }
     }
 
-    /// Who the client is, also while he says it again.
+    /// Returns the current session, also during re-authentication.
     fn session(&self) -> Option<&Session> {
         match &self.state {
             State::Known(session) | State::Authenticating { again: Some(session), .. } => {
@@ -164,14 +167,16 @@ impl Exchange {
         }
     }
 
-    /// What the client has shown, once he is known.
+    /// Returns the client's credential, once it is authenticated.
     pub fn credential(&self) -> Option<&Credential> {
         self.session().map(|session| &session.login.credential)
     }
 
-    /// Whether what a known client has shown still holds. One who authenticates again is judged by that.
-    /// `still_valid` is told since which position of the metadata log it need be looked at, and says until which it
-    /// has been.
+    /// Revalidates the credential of an authenticated session, except during re-authentication. `still_valid` receives
+    /// the metadata position of the last check and returns the new one.
+    ///
+    /// # Errors
+    /// The credential was revoked.
     pub fn confirm(
         &mut self,
         still_valid: impl FnOnce(&Credential, u64) -> Result<u64, Revoked>,
@@ -183,24 +188,24 @@ impl Exchange {
         Ok(())
     }
 
-    /// When the client has to authenticate again, if ever.
+    /// Returns when the session expires, if it does.
     pub fn ends_at(&self) -> Option<Instant> {
         self.session()?.ends_at
     }
 
-    /// Whether the client is known.
+    /// Returns whether the client is authenticated.
     pub fn is_known(&self) -> bool {
         self.session().is_some()
     }
 
-    /// ApiVersions has been answered, and is not answered again before the client is known.
+    /// Records that ApiVersions was handled. It is not allowed again until the client is authenticated.
     pub fn versions_told(&mut self) {
         if let State::Begun = self.state {
             self.state = State::Versions;
         }
     }
 
-    /// Whether a handshake may begin now. A client that is known may authenticate again only if his session ends.
+    /// Returns whether a handshake is allowed now. Only a session with a limited lifetime can re-authenticate.
     pub fn may_begin(&self, now: Instant) -> bool {
         match &self.state {
             State::Begun | State::Versions => true,
@@ -212,8 +217,8 @@ impl Exchange {
         }
     }
 
-    /// A handshake has named a mechanism that the listener has. Ask [`Exchange::may_begin`] first. `as_of` is the
-    /// position of the metadata log now.
+    /// Starts authentication with an enabled mechanism. Check [`SaslExchange::can_start`] first. `as_of` is the current
+    /// position of the metadata log.
     pub fn begin(
         &mut self,
         (mechanism, server): (SaslMechanism, Box<dyn Mechanism>),
@@ -229,7 +234,7 @@ impl Exchange {
         self.state = State::Authenticating { mechanism, server, framing, as_of, again };
     }
 
-    /// The mechanism under way.
+    /// Returns the mechanism of the exchange in progress.
     pub fn mechanism(&self) -> Option<SaslMechanism> {
         match &self.state {
             State::Authenticating { mechanism, .. } => Some(*mechanism),
@@ -237,8 +242,8 @@ impl Exchange {
         }
     }
 
-    /// Takes a message of the mechanism. `None`: none is expected. After a refusal nothing more is taken.
-    /// `max_reauth` is how long somebody may be known without showing it again.
+    /// Processes one SASL message, or returns `None` if no exchange is in progress. After an error, all frames are
+    /// rejected. `max_reauth` is the maximum session lifetime.
     pub fn step(
         &mut self,
         message: &[u8],
@@ -269,7 +274,7 @@ impl Exchange {
         })
     }
 
-    /// Takes nothing any more.
+    /// Fails the exchange, so that all further frames are rejected.
     pub fn refuse(&mut self) {
         self.state = State::Refused;
     }

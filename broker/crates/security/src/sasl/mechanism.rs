@@ -1,81 +1,84 @@
-//! What every SASL mechanism is to the exchange around it: messages in, messages out, and at last who it is.
+//! The trait that every server-side SASL mechanism implements, and its result types.
 
 use std::fmt;
 
 use broker_common::principal::Principal;
 
-/// The server's side of one exchange. It is dropped once it has said [`Step::Done`] or refused.
+/// The server side of one SASL exchange. It is dropped after [`SaslStep::Done`] or an error.
 pub trait Mechanism: fmt::Debug + Send {
-    /// Takes the client's next message. `now_ms` is the time since 1970.
+    /// Processes the client's next message. `now_ms` is the Unix time in milliseconds.
+    ///
+    /// # Errors
+    /// The message is malformed or the credentials are invalid.
     fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal>;
 
-    /// Who the client says he is, as soon as he has said it. For the log.
+    /// Returns the unverified username that the client sent, for logging.
     fn claims(&self) -> Option<&str>;
 }
 
-/// What follows a message of the client.
+/// The result of one step of a SASL mechanism.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The client goes on.
+    /// The exchange continues with this challenge.
     Challenge(Vec<u8>),
-    /// The client is who he says.
+    /// Authentication succeeded.
     Done { answer: Vec<u8>, login: Login },
 }
 
-/// Somebody who has authenticated.
+/// An authenticated identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     pub principal: Principal,
-    /// Until when what he has shown is valid, in milliseconds since 1970; `None`: it does not end.
+    /// The expiry of the credential in Unix milliseconds, or `None` if it does not expire.
     pub expires_at_ms: Option<i64>,
-    /// What he has shown. When it is taken away, his connections end.
+    /// The credential that was used. Revoking it closes the connection.
     pub credential: Credential,
 }
 
-/// What a client has proven to have.
+/// The credential with which a client authenticated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Credential {
-    /// A user of the JAAS settings of a listener.
+    /// A user from the JAAS config of a listener.
     Configured { listener: Box<str>, user: Box<str> },
-    /// One of `ScramImage`, by its mechanism's number there.
+    /// A user from `ScramImage`, with the wire value of the mechanism.
     Scram { user: Box<str>, mechanism: i8 },
-    /// A delegation token. Who has one cannot make others with it.
+    /// A delegation token. It cannot be used to create other tokens.
     DelegationToken { id: Box<str> },
-    /// A token of an identity provider.
+    /// An OAUTHBEARER token.
     Bearer,
 }
 
-/// Why a client is not let in.
+/// A failed authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What he is told. `None`: that his credentials are invalid, and not which part of them.
+    /// The message for the client. `None` sends a generic "invalid credentials" message.
     pub told: Option<String>,
-    /// What the log says. Never a password.
+    /// The reason, for the log. It never contains a password.
     pub why: String,
-    /// Who he said he was; empty where he has not.
+    /// The claimed username, or empty.
     pub user: String,
-    /// There is such a user, so that somebody may be guessing his password. For the log alone.
+    /// Whether the user exists, in which case this may be password guessing. Only the log uses it.
     pub is_user: bool,
 }
 
 impl Refusal {
-    /// A refusal whose reason the client may know.
+    /// Creates a failure whose reason is sent to the client.
     pub fn told(why: impl Into<String>) -> Self {
         let why = why.into();
         Self { told: Some(why.clone()), why, user: String::new(), is_user: false }
     }
 
-    /// A refusal whose reason would tell a stranger who there is.
+    /// Creates a failure whose reason is only logged, because it could reveal which users exist.
     pub fn silent(why: impl Into<String>) -> Self {
         Self { told: None, why: why.into(), user: String::new(), is_user: false }
     }
 
-    /// The same, of somebody who named a user that there is.
+    /// Sets whether the claimed user exists.
     pub(super) fn at_user(self, is_user: bool) -> Self {
         Self { is_user, ..self }
     }
 
-    /// Notes who he says that he is.
+    /// Sets the claimed username.
     pub(super) fn of(self, user: Option<&str>) -> Self {
         Self { user: user.unwrap_or_default().to_owned(), ..self }
     }

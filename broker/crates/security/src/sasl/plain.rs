@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): name and password in one message, as they are.
+//! SASL/PLAIN (RFC 4616): the username and the cleartext password in one message.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::mechanism::{Credential, Login, Mechanism, Refusal, Step};
 
-/// The server's side. The users are those of the listener's JAAS settings (`user_NAME="PASSWORD"`).
+/// The server side of PLAIN. The users come from the listener's JAAS config (`user_NAME="PASSWORD"`).
 pub struct PlainServer {
     listener: Arc<str>,
     users: Arc<LoginModules>,
@@ -17,6 +17,7 @@ pub struct PlainServer {
 }
 
 impl PlainServer {
+    /// Starts an exchange on `listener`.
     pub fn new(listener: Arc<str>, users: Arc<LoginModules>) -> Self {
         Self { listener, users, claimed: None }
     }
@@ -30,7 +31,7 @@ impl fmt::Debug for PlainServer {
 
 impl Mechanism for PlainServer {
     fn step(&mut self, message: &[u8], _now_ms: i64) -> Result<Step, Refusal> {
-        // What is no UTF-8 is replaced, as Java does it, and is then nobody's name.
+        // Invalid UTF-8 is replaced, as in Java, and then matches no user.
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(5, '\0').take(4).collect();
         let [authorization_id, user, password] = parts[..] else {
@@ -71,8 +72,8 @@ impl Mechanism for PlainServer {
     }
 }
 
-/// Compares digests, which are equally long: the time says neither how much of a password is right, nor how
-/// long it is, nor whether there is such a user.
+/// Compares digests in constant time, so that timing reveals neither the password, its length, nor whether the user
+/// exists.
 fn is_password(expected: Option<&str>, given: &str) -> bool {
     let digest =
         |text: &str| aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
@@ -80,7 +81,7 @@ fn is_password(expected: Option<&str>, given: &str) -> bool {
     bool::from(is_equal) && expected.is_some()
 }
 
-/// What a client sends.
+/// Returns the client's PLAIN message.
 pub fn client_message(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
@@ -108,7 +109,7 @@ mod tests {
         }
     }
 
-    /// The sentences are Kafka's, word by word: clients show them.
+    /// Clients display these messages, so they must match Kafka exactly.
     #[test]
     fn everybody_else_is_told_what_kafka_says() {
         const WRONG: &str = "Authentication failed: Invalid username or password";
@@ -116,7 +117,7 @@ mod tests {
             (&b"\0alice\0alice"[..], WRONG),
             (b"\0alice\0al ice ", WRONG),
             (b"\0nobody\0x", WRONG),
-            // Their own name and password are no entry for others.
+            // The `username` and `password` options do not define a user.
             (b"\0name\0admin", WRONG),
             (b"\0\xff\0x", WRONG),
             (b"\0alice\0", "Authentication failed: password not specified"),

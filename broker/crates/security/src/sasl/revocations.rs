@@ -1,7 +1,7 @@
-//! What has been taken away from somebody who may still be connected.
+//! Tracks revoked credentials, so that their open sessions can be closed.
 //!
-//! A session knows up to which position of the metadata log its credential was valid; one that was removed later ends
-//! it with the next request. A changed password removes nothing.
+//! A session stores the metadata log position at which its credential was last valid. If the credential was removed
+//! after that, the next request closes the session. A password change revokes nothing.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 
 use super::mechanism::Credential;
 
-/// When more are remembered, they are forgotten, and everybody authenticates anew.
+/// Above this many entries, the table is cleared and all older sessions are closed.
 const REMEMBERED_MAX: usize = 100_000;
 
-/// What somebody has shown holds no more.
+/// The error for a credential that is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revoked;
 
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    /// The position of the last removal: who knows this one need not look further.
+    /// The position of the last removal. Sessions validated at or after it skip the lookup.
     last: AtomicU64,
     removed: Mutex<Removed>,
 }
@@ -27,12 +27,12 @@ pub(crate) struct Revocations {
 #[derive(Debug, Default)]
 struct Removed {
     at: HashMap<Credential, u64>,
-    /// Sessions that are older than this end, whatever they have shown.
+    /// Sessions last validated before this position are revoked, regardless of their credential.
     all_before: u64,
 }
 
 impl Revocations {
-    /// A credential was removed at this position of the metadata log.
+    /// Records that a credential was removed at this position of the metadata log.
     pub(crate) fn revoke(&self, credential: Credential, position: u64) {
         let mut removed = self.removed.lock();
         if removed.at.len() >= REMEMBERED_MAX {
@@ -43,10 +43,10 @@ impl Revocations {
         self.last.fetch_max(position, Ordering::Release);
     }
 
-    /// Until which position a credential is valid that was so at `as_of`.
+    /// Revalidates a credential that was valid at position `as_of`, and returns the new position.
     ///
     /// # Errors
-    /// It has been removed since.
+    /// The credential was removed after `as_of`.
     pub(crate) fn still_valid(&self, credential: &Credential, as_of: u64) -> Result<u64, Revoked> {
         let last = self.last.load(Ordering::Acquire);
         if last <= as_of {
@@ -73,7 +73,7 @@ mod tests {
         let valid = [9, 10, 11].map(|as_of| revocations.still_valid(&user("a"), as_of));
         assert_eq!(valid, [Err(Revoked), Ok(10), Ok(11)]);
         assert_eq!(revocations.still_valid(&user("b"), 3), Ok(10));
-        // Made again, and removed again.
+        // The user is recreated and removed again.
         revocations.revoke(user("a"), 20);
         assert_eq!(revocations.still_valid(&user("a"), 11), Err(Revoked));
     }

@@ -1,8 +1,7 @@
-//! SCRAM (RFC 5802): the client proves that he knows the password, the server that it knows the user, and
-//! neither sends anything that would help a listener or a thief.
+//! SCRAM (RFC 5802): client and server authenticate each other without sending the password or anything replayable.
 //!
-//! A user who does not exist is asked for a proof like any other, by a salt that is always the same for his name,
-//! and refused at the same place and after the same work as one with a wrong password.
+//! An unknown user gets a normal challenge with a stable salt, and fails at the same step and after the same work as a
+//! wrong password.
 
 mod client;
 mod messages;
@@ -21,16 +20,16 @@ pub use client::ScramClient;
 use self::messages::{ClientFinal, ClientFirst, ServerFirst};
 use super::mechanism::{Login, Mechanism, Refusal, Step};
 
-/// The client's messages hold names, nonces and proofs, of some hundred bytes in all. What he says first is kept until
-/// he has answered, and is sent back to him: a stranger could else take half a megabyte three times.
+/// The size limit of a client message, which is normally a few hundred bytes. The first message is retained and partly
+/// echoed, so without a limit an unauthenticated client could hold three copies of 512 KiB.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
-/// Whom a server knows.
+/// The credential store of a SCRAM server.
 pub trait ScramUsers: fmt::Debug + Send + Sync {
-    /// The keys of a user, and who he is once he has proven to know the password.
+    /// Returns the keys of a user, and the login to grant after a valid proof.
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)>;
 
-    /// The keys of a delegation token, and its owner.
+    /// Returns the keys of a delegation token, and the login of its owner.
     fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)>;
 
     /// Returns stable substitute keys for an unknown user or, with `is_token`, an unknown delegation token.
@@ -39,7 +38,7 @@ pub trait ScramUsers: fmt::Debug + Send + Sync {
     fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys;
 }
 
-/// The server's side.
+/// The server side of one SCRAM exchange.
 #[derive(Debug)]
 pub struct ScramServer {
     mechanism: ScramMechanism,
@@ -53,7 +52,7 @@ pub struct ScramServer {
 #[derive(Debug)]
 enum State {
     Begun,
-    /// The client has said who he is, and has been told what to prove.
+    /// The server has sent its challenge and waits for the proof.
     Challenged(Box<Challenged>),
     Over,
 }
@@ -63,12 +62,12 @@ struct Challenged {
     first: ClientFirst,
     challenge: ServerFirst,
     keys: ScramKeys,
-    /// `None`: there is no such user.
+    /// `None` if the user does not exist.
     login: Option<Login>,
 }
 
 impl ScramServer {
-    /// `nonce` is random and never the same twice.
+    /// Starts an exchange. `nonce` must be random and unique.
     pub fn new(mechanism: ScramMechanism, users: Arc<dyn ScramUsers>, nonce: String) -> Self {
         Self { mechanism, users, nonce, claimed: None, state: State::Begun }
     }
@@ -115,8 +114,8 @@ impl Challenged {
     ) -> Result<Step, Refusal> {
         let last = ClientFinal::parse(message)
             .ok_or_else(|| Refusal::silent("Invalid SCRAM client final message format"))?;
-        // An old message with another nonce would still carry a valid proof of its own (CVE-2024-56128). librdkafka
-        // before 2.6.1 says its own part twice.
+        // A replayed message with another nonce would still carry a valid proof (CVE-2024-56128). Only the suffix is
+        // compared, because librdkafka before 2.6.1 sends the client nonce twice.
         if !last.nonce.ends_with(&self.challenge.nonce) {
             return Err(Refusal::silent("Invalid client nonce in the final client message"));
         }

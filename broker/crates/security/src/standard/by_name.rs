@@ -1,7 +1,7 @@
-//! What is kept of resources by their names: of one, of all that begin alike, of all.
+//! A map keyed by ACL resource patterns: literal, prefixed or wildcard.
 //!
-//! Finding what speaks of a name takes a look-up for each length that prefixes have, of which there are few,
-//! however many patterns there are. The maps are persistent: a copy that changes a little shares the rest.
+//! Matching a name takes one lookup per distinct prefix length, regardless of the number of patterns. The maps are
+//! persistent, so a modified copy shares most of its memory.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use imbl::OrdMap;
 pub(super) struct ByName<T: Clone> {
     literal: OrdMap<Arc<str>, T>,
     prefixed: OrdMap<Arc<str>, T>,
-    /// How long prefixes are, in bytes, and how many there are of each length.
+    /// Each prefix length in bytes, and the number of prefixes with that length.
     lengths: Vec<(usize, usize)>,
-    /// Of the literal name `*`.
+    /// The value for the literal name `*`.
     all: Option<T>,
 }
 
-/// Whether something is left of what was changed.
+/// Whether to keep an entry after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Left {
     Something,
@@ -32,7 +32,7 @@ impl<T: Clone> Default for ByName<T> {
 }
 
 impl<T: Clone + Default> ByName<T> {
-    /// Changes what is kept of a pattern. One of a kind that nobody knows speaks of nothing.
+    /// Updates the value of a pattern. Unknown pattern types are ignored.
     pub(super) fn change(
         &mut self,
         pattern_type: i8,
@@ -54,7 +54,7 @@ impl<T: Clone + Default> ByName<T> {
         }
     }
 
-    /// Keeps count of the prefixes of a length, of which one may have come or gone.
+    /// Updates the count of prefixes with this length, after one may have been added or removed.
     fn count_length(&mut self, length: usize, patterns_before: usize) {
         let patterns = self.prefixed.len();
         let known = self.lengths.iter().position(|(known, _)| *known == length);
@@ -84,7 +84,7 @@ fn change_in<T: Clone + Default>(
 }
 
 impl<T: Clone> ByName<T> {
-    /// All that speaks of this name.
+    /// Returns the values of all patterns that match `name`.
     pub(super) fn of<'a, 'n>(
         &'a self,
         name: &'n str,
@@ -104,12 +104,12 @@ impl<T: Clone> ByName<T> {
         &self.prefixed
     }
 
-    /// What is kept of all prefixes of a name, itself among them.
+    /// Returns the values of all prefixes of `name`, including `name` itself.
     pub(super) fn prefixes_of<'a, 'n>(
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a T> + use<'a, 'n, T> {
-        // Where a length ends within a character, no prefix of that length fits.
+        // A length that splits a UTF-8 character cannot match a prefix.
         let begin = self.lengths.iter().filter_map(|(length, _)| name.get(..*length));
         begin.filter_map(|prefix| self.prefixed.get(prefix))
     }

@@ -1,7 +1,7 @@
-//! All access control entries, in the order in which they are asked for: by principal, kind of resource
-//! and name. So a question costs the same however many entries there are of others.
+//! An index of ACLs by principal, resource type and name. The cost of a lookup does not depend on the ACLs of other
+//! principals.
 //!
-//! An index never changes while somebody reads it: the next one is a copy that shares what is the same.
+//! An index is immutable. An update creates a copy that shares the unchanged parts.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,37 +14,38 @@ use imbl::HashMap;
 use super::by_name::{ByName, Left};
 use crate::{Operation, ResourceType};
 
+/// The ACLs of the cluster, indexed for authorization.
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {
     by_principal: HashMap<Principal, Kinds<Vec<Rule>>>,
-    /// What is said of `User:*`.
+    /// The ACLs for `User:*`.
     everybody: Kinds<Vec<Rule>>,
-    /// How many entries speak of a resource, whomever they mean.
+    /// The number of ACLs per resource pattern, across all principals.
     spoken_of: Kinds<usize>,
 }
 
-/// Who asks, and from where.
+/// The principal and address to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
     pub principal: &'a Principal,
     pub address: IpAddr,
 }
 
-/// What decides.
+/// The result of an ACL lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found<'a> {
     Acl(&'a AclBinding),
-    /// There are entries for this resource, and none allows it.
+    /// The resource has ACLs, but none allows the operation.
     NoneAllows,
-    /// No entry speaks of this resource.
+    /// No ACL matches the resource.
     NoAcl,
 }
 
-/// A few kinds of resources, by Kafka's numbers.
+/// A small map keyed by the wire value of the resource type.
 #[derive(Clone, Debug)]
 struct Kinds<T: Clone>(Vec<(i8, ByName<T>)>);
 
-/// An entry, read once.
+/// An ACL with its host and operations already parsed.
 #[derive(Clone, Debug)]
 struct Rule {
     entry: Arc<AccessControlEntry>,
@@ -52,7 +53,7 @@ struct Rule {
     operations: Operations,
 }
 
-/// A set of operations, as bits at the places of Kafka's numbers.
+/// A bit set of operations, indexed by their wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Operations(u32);
 
@@ -82,7 +83,7 @@ impl<T: Clone + Default> Kinds<T> {
 }
 
 impl AclIndex {
-    /// The index of `acls`, where this is that of `previous`.
+    /// Returns the index of `acls`, given that `self` is the index of `previous`.
     pub fn following(&self, previous: &AclsImage, acls: &AclsImage) -> Self {
         let mut next = self.clone();
         for (old, new) in acls.changes_since(previous) {
@@ -96,7 +97,7 @@ impl AclIndex {
         next
     }
 
-    /// Whether an entry names this very resource.
+    /// Returns whether a literal ACL names exactly this resource.
     pub fn names(&self, kind: ResourceType, name: &str) -> bool {
         self.spoken_of.of(kind).is_some_and(|of| of.literal().contains_key(name))
     }
@@ -131,7 +132,7 @@ impl AclIndex {
     }
 
     fn change_rules(&mut self, acl: &AclBinding, change: impl FnOnce(&mut Vec<Rule>) -> Left) {
-        // Who has no kind is nobody: Kafka refuses such entries, and once took them.
+        // Ignore a principal without a type. Kafka rejects such ACLs, but older versions accepted them.
         let Some(principal) = Principal::parse(&acl.principal) else { return };
         if *principal.kind == *Principal::USER && *principal.name == *WILDCARD {
             self.everybody.change(acl, change);
@@ -144,7 +145,7 @@ impl AclIndex {
         }
     }
 
-    /// What is said of this client and of everybody about a kind of resource.
+    /// Returns the ACLs of this principal and of `User:*` for a resource type.
     fn said_of(
         &self,
         principal: &Principal,
@@ -154,8 +155,7 @@ impl AclIndex {
         own.into_iter().chain(self.everybody.of(kind))
     }
 
-    /// What decides whether a client may do something to a resource. A denial counts more than
-    /// anything that allows it.
+    /// Finds the ACL that decides an operation on a resource. DENY takes precedence over ALLOW.
     pub fn find(
         &self,
         client: Client<'_>,
@@ -181,9 +181,8 @@ impl AclIndex {
         }
     }
 
-    /// Whether there may be a resource of this kind to which the client may do something, as Kafka's
-    /// `authorizeByResourceType` guesses it: an entry for just this operation allows it, and none
-    /// denies it for everything that the former speaks of.
+    /// Returns whether the operation may be allowed on some resource of this type, like Kafka's
+    /// `authorizeByResourceType`: an ACL allows it explicitly, and no DENY covers that ACL's whole pattern.
     pub fn allows_any(&self, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
         let said = self.said_of(client.principal, kind);
         let has = |rules: &Vec<Rule>, denies: bool| {
@@ -215,20 +214,20 @@ impl Rule {
         self.operations.contains(operation) && self.host.contains(client.address)
     }
 
-    /// Only what is said to allow something does; a newer word for it denies.
+    /// Any permission type other than ALLOW denies, including types from newer releases.
     fn denies(&self) -> bool {
         self.entry.binding.permission_type != ALLOW
     }
 
-    /// Whether it is said of this operation, and not only implied.
+    /// Returns whether the ACL covers `operation` explicitly rather than by implication.
     fn names(&self, operation: Operation) -> bool {
         [ALL_OPERATIONS, operation.code()].contains(&self.entry.binding.operation)
     }
 }
 
 impl Operations {
-    /// Those that an entry speaks of. Who may read, write, delete or alter something may also see it;
-    /// who may not do that, may.
+    /// Returns the operations that an ACL covers. Allowing Read, Write, Delete or Alter implies Describe, and allowing
+    /// AlterConfigs implies DescribeConfigs. DENY implies nothing.
     fn of(acl: &AclBinding) -> Self {
         let bit = |operation: Operation| 1_u32 << operation.code();
         if acl.operation == ALL_OPERATIONS {

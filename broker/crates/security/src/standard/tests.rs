@@ -1,4 +1,4 @@
-//! The index against the plainest way to read the same entries.
+//! Property tests that compare the ACL index with a naive implementation.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -23,7 +23,7 @@ const OPERATIONS: [Operation; 7] = [
     Operation::IdempotentWrite,
 ];
 
-/// Names that are prefixes of each other, or part somewhere, also within a character's bytes.
+/// Names that are prefixes of each other or diverge, also within a multi-byte character.
 const NAMES: [&str; 10] = ["a", "ab", "abc", "abd", "ac", "b", "ä", "äß", "äà", "*"];
 
 const PRINCIPALS: [&str; 4] = ["User:alice", "User:bob", "User:*", "Role:alice"];
@@ -45,7 +45,7 @@ fn acl() -> impl Strategy<Value = AclBinding> {
     })
 }
 
-/// What Kafka's documentation says, entry by entry.
+/// Evaluates the ACLs one by one, as Kafka's documentation describes.
 fn plainly(
     acls: &[AclBinding],
     client: Client<'_>,
@@ -78,7 +78,7 @@ fn plainly(
 }
 
 proptest! {
-    /// Whatever was said before: each index follows from another one.
+    /// The index is updated from a random earlier state, which must not affect the result.
     #[test]
     fn the_index_says_what_the_entries_say(
         before in vec(acl(), 0..12),
@@ -108,8 +108,7 @@ proptest! {
         prop_assert_eq!(format!("{empty:?}"), format!("{:?}", AclIndex::default()));
     }
 
-    /// Kafka's guess for any resource of a kind: right wherever one of these names is allowed by an entry
-    /// for just this operation.
+    /// `allows_any` is true exactly if the operation is allowed on one of the test names.
     #[test]
     fn any_resource_is_allowed_where_one_is(acls in vec(acl(), 0..8)) {
         let index = AclIndex::default().following(&AclsImage::default(), &acls.iter().cloned().collect());
@@ -117,7 +116,7 @@ proptest! {
         let client = Client { principal, address: "10.0.0.1".parse().unwrap() };
         let operation = Operation::Write;
         let allowed = index.allows_any(client, operation, ResourceType::Topic);
-        // A name of which only this prefix is said, and nothing more.
+        // `name~` matches the prefix `name` but no longer pattern.
         let names = NAMES.iter().flat_map(|name| [(*name).to_owned(), format!("{name}~")]);
         let one_is = names
             .chain(["~".to_owned()])

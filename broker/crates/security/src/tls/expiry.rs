@@ -1,4 +1,4 @@
-//! When our certificates expire: nobody connects after that.
+//! Expiry warnings for this node's certificates.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate};
 
 use super::explain::moment;
 
-/// From when on it is said every day: a month before, or with the last fifth of a shorter life. Who renews by
-/// himself has done so by then.
+/// Daily warnings start 30 days before expiry, or in the last fifth of a shorter lifetime. Automated renewal has
+/// normally run by then.
 const WARNED_BEFORE: Duration = DAY.saturating_mul(30);
 const WARNED_PART: u32 = 5;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The moment from which on a certificate is worth nothing.
+/// The expiry time of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     not_after: UnixTime,
@@ -22,7 +22,7 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    /// Of the first that expires of those that are shown together.
+    /// Returns the earliest expiry in a certificate chain.
     pub(super) fn of(shown: &[CertificateDer<'_>]) -> Option<Self> {
         let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
         let life = |der: &CertificateDer<'_>| {
@@ -37,13 +37,13 @@ impl Expiry {
         })
     }
 
-    /// Whole days. Less than 0: it has expired.
+    /// Returns the number of whole days until expiry, which is negative after it.
     pub fn days_left(self, now: UnixTime) -> i64 {
         let seconds = |time: UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
         seconds(self.not_after).saturating_sub(seconds(now)).div_euclid(DAY.as_secs().cast_signed())
     }
 
-    /// What to tell who looks after it, if it is time.
+    /// Returns a warning if the certificate has expired or expires soon.
     pub fn warning(self, now: UnixTime) -> Option<String> {
         let (days, day) = (self.days_left(now), moment(self.not_after));
         let before = WARNED_BEFORE.min(self.lifetime / WARNED_PART).as_secs();

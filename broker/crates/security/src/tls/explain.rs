@@ -1,4 +1,4 @@
-//! What went wrong in a handshake, in a sentence for the operator: what, and what to do.
+//! Error messages for failed TLS handshakes, with the cause and the fix.
 
 use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 use rustls_pki_types::UnixTime;
@@ -7,7 +7,7 @@ use x509_parser::prelude::ASN1Time;
 use super::hosts;
 use super::unsupported::Unsupported;
 
-/// One sentence, without a full stop.
+/// Describes a TLS error for an operator. The text has no final period.
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => explain_certificate(error),
@@ -80,12 +80,12 @@ fn explain_certificate(error: &CertificateError) -> String {
     }
 }
 
-/// What a certificate names.
+/// Formats the hostnames of a certificate.
 pub(super) fn names(presented: &[String]) -> String {
     if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") }
 }
 
-/// What the other side says of us.
+/// Describes an alert received from the peer.
 fn explain_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA
@@ -105,7 +105,7 @@ fn explain_alert(alert: AlertDescription) -> String {
     }
 }
 
-/// A moment to the second, in UTC.
+/// Formats a time in UTC, to the second.
 pub(super) fn moment(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).ok();
     let time = seconds.and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());

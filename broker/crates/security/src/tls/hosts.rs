@@ -1,6 +1,6 @@
-//! Whether a server's certificate names the host that we wanted (`ssl.endpoint.identification.algorithm`),
-//! by Java's rules: an address must be among the alternative names; a name too, unless the certificate has
-//! no such names at all: then its common name counts, which webpki does not know any more.
+//! Hostname verification (`ssl.endpoint.identification.algorithm`) by Java's rules. An IP address or DNS name must be a
+//! subject alternative name (SAN). If the certificate has no DNS SANs, its common name is used, which webpki no longer
+//! supports.
 
 use std::net::IpAddr;
 
@@ -56,7 +56,7 @@ pub(super) fn check(certificate: &X509Certificate<'_>, host: &ServerName<'_>) ->
     Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into())
 }
 
-/// All alternative names of a certificate, as text.
+/// Returns all subject alternative names of a certificate as strings.
 pub(super) fn alternatives(certificate: &X509Certificate<'_>) -> Vec<String> {
     let names = certificate.subject_alternative_name().ok().flatten();
     let names = names.into_iter().flat_map(|names| &names.value.general_names);
@@ -78,7 +78,8 @@ fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
     v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
 }
 
-/// Whether a name with stars means a host. A star stands for letters of one part, and never for the last.
+/// Returns whether a name with wildcards matches `host`. A `*` matches within one label, and is not allowed in the
+/// last.
 fn matches(name: &str, host: &str) -> bool {
     let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
     let (name, host) = (name.trim_end_matches('.'), host.trim_end_matches('.'));

@@ -1,7 +1,7 @@
-//! Who we are: private keys with their certificates, as both ends of a connection show them.
+//! This node's private keys and certificate chains, used as both TLS server and client.
 //!
-//! rustls' own loader refuses a certificate of X.509 version 1, which the shortest `openssl` recipe makes and
-//! Java serves; so key and certificate are put together here.
+//! The rustls loader rejects X.509 v1 certificates, which the simplest `openssl` commands produce and Java accepts.
+//! This module therefore pairs keys and certificates itself.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use super::store::Store;
 use super::{renewal, rsa_pss, unsupported};
 
-/// At least one key with its certificate.
+/// One or more private keys, each with its certificate chain.
 #[derive(Debug)]
 pub(super) struct Identity(Vec<Arc<CertifiedKey>>);
 
-/// Why a keystore says nobody.
+/// The reason why a keystore has no usable key and certificate.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum IdentityError {
     #[error("it contains no private key")]
@@ -63,12 +63,12 @@ impl Identity {
         if identities.is_empty() { Err(IdentityError::Unfit) } else { Ok(Self(identities)) }
     }
 
-    /// The certificates that are shown with the first key, its own first.
+    /// Returns the certificate chain of the first key, leaf first.
     pub(super) fn shown(&self) -> &[CertificateDer<'static>] {
         self.0.first().map_or(&[], |first| &first.cert)
     }
 
-    /// The first whose key can sign in a way that the other side knows.
+    /// Returns the first key that supports one of the peer's signature schemes.
     fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let fits = |one: &&Arc<CertifiedKey>| one.key.choose_scheme(schemes).is_some();
         self.0.iter().find(fits).cloned()
@@ -81,7 +81,7 @@ fn unsupported_key(certificates: &[CertificateDer<'_>]) -> Option<IdentityError>
     Some(IdentityError::UnusableKey(format!("the certificate has {key}")))
 }
 
-/// The certificate of a key, and after it those of its issuers as far as they are there.
+/// Returns the certificate of `key`, followed by those of its issuers that are available.
 fn chain(
     key: &dyn SigningKey,
     certificates: &[CertificateDer<'static>],

@@ -1,5 +1,4 @@
-//! What the TLS of one listener is made of, its settings and the contents of the files that they name, and
-//! the two ends that are made of it.
+//! The TLS material of one listener (its configs and the contents of its stores), and the rustls configs built from it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use super::store::{Passwords, Purpose, Store, StoreError};
 use super::trust::{PeerRole, Trust};
 use super::verify;
 
-/// Settings and contents of files, as they were at one moment.
+/// A snapshot of a listener's TLS configs and store contents.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Material {
     pub(super) config: TlsConfig,
@@ -36,7 +35,7 @@ struct Contents {
     bytes: Vec<u8>,
 }
 
-/// Why a listener cannot speak TLS.
+/// The reason why TLS cannot be set up for a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(transparent)]
@@ -45,7 +44,7 @@ pub enum TlsError {
     Listener { listener: String, problem: Problem },
 }
 
-/// What is wrong with its settings or files, and what to do.
+/// An error in the TLS configs or files of a listener. The message includes the fix.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error("cannot read {}: {source}", path.display())]
@@ -88,7 +87,7 @@ pub enum Problem {
 }
 
 impl fmt::Debug for Material {
-    /// Without the keys.
+    /// Omits the store contents.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Material").field("config", &self.config).finish_non_exhaustive()
     }
@@ -100,10 +99,10 @@ impl Problem {
     }
 }
 
-/// Reads the authorities of a truststore, or those that this machine believes.
+/// Loads the CA certificates of `truststore`, or the system CAs.
 ///
 /// # Errors
-/// Why there are none.
+/// The store is missing or cannot be read.
 pub fn authorities(
     truststore: Option<&StoreConfig>,
 ) -> Result<Vec<CertificateDer<'static>>, Problem> {
@@ -117,7 +116,7 @@ fn store_of_machine() -> Option<StoreConfig> {
 }
 
 impl Material {
-    /// Reads the files.
+    /// Reads the keystore and the truststore.
     pub(super) fn read(config: TlsConfig) -> Result<Self, Problem> {
         let read = |store: &StoreConfig| Contents::read(store.clone());
         let keystore = config.keystore.as_ref().map(read).transpose()?;
@@ -126,7 +125,7 @@ impl Material {
         Ok(Self { config, keystore, truststore })
     }
 
-    /// The end that others connect to.
+    /// Builds the config for incoming connections.
     pub(super) fn server(&self) -> Result<ServerSide, Problem> {
         let config = &self.config;
         let Spoken { provider, versions, warnings } =
@@ -146,11 +145,12 @@ impl Material {
         let shown = identity.shown().to_vec();
         let mut server = builder.with_cert_resolver(Arc::new(identity));
         match config.client_auth {
-            // Who comes back is spared the costly part of the handshake, and nothing is kept for it.
+            // Session tickets let a returning client skip the expensive part of the handshake without server-side
+            // state.
             ClientAuth::None | ClientAuth::OnlyOfSsl => {
                 server.ticketer = aws_lc_rs::Ticketer::new()?;
             }
-            // Who is known by his certificate shows it each time: it may have expired.
+            // Disable resumption, so that every connection presents its certificate, which may have expired.
             ClientAuth::Requested | ClientAuth::Required => {
                 server.session_storage = Arc::new(NoServerSessionStorage {});
             }
@@ -162,16 +162,16 @@ impl Material {
         })
     }
 
-    /// The end that connects to others.
+    /// Builds the config for outgoing connections.
     pub(super) fn client(&self) -> Result<ClientConfig, Problem> {
         self.client_with(|provider| match self.trust(provider) {
-            // A node that is alone connects to nobody.
+            // A single node does not connect to other nodes.
             Err(Problem::NoTruststore) => Ok(Some(Trust::new(Vec::new(), provider))),
             trust => trust.map(Some),
         })
     }
 
-    /// The end that connects to others and trusts whoever answers: it says nothing that they may not hear.
+    /// Builds a config for outgoing connections that does not verify the server. It must not be used to send secrets.
     pub(super) fn client_of_anybody(&self) -> Result<ClientConfig, Problem> {
         self.client_with(|_| Ok(None))
     }
@@ -196,7 +196,8 @@ impl Material {
         })
     }
 
-    /// Whether who trusts the same as we do would believe us: other nodes have the same truststore.
+    /// Checks that this node's truststore accepts its own certificate. Other nodes are assumed to have the same
+    /// truststore.
     pub(super) fn trusts_itself(&self) -> Result<(), Problem> {
         let provider = Arc::new(provider());
         let Some(identity) = self.identity(&provider)? else { return Ok(()) };
@@ -206,12 +207,12 @@ impl Material {
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
                 Err(Problem::StrangeToOthers)
             }
-            // The rest is said when it matters: that it expires, for example.
+            // Other errors, such as expiry, are reported elsewhere.
             _ => Ok(()),
         }
     }
 
-    /// The certificate that both ends show, with those of its issuers; none without a keystore.
+    /// Returns this node's certificate chain, which is empty without a keystore.
     pub(super) fn shown(&self) -> Result<Vec<CertificateDer<'static>>, Problem> {
         let identity = self.identity(&provider())?;
         Ok(identity.map_or_else(Vec::new, |identity| identity.shown().to_vec()))

@@ -1,16 +1,15 @@
-//! A distinguished name as Java writes it, to the byte: `CN=broker1,O=Acme\, Inc.,C=CH`.
+//! Formats a distinguished name exactly as Java does: `CN=broker1,O=Acme\, Inc.,C=CH`.
 //!
-//! ACLs and `super.users` of existing clusters hold these texts, and mapping rules were written for
-//! them. It is RFC 2253 with Java's own habits: which types of attributes have a word, which types of
-//! strings are text (the others are their bytes, as `#1605...`), what is escaped, and that every one-byte
-//! string is read as UTF-8.
+//! The ACLs, `super.users` and mapping rules of existing clusters depend on this format. It is RFC 2253 with Java's
+//! choices of attribute keywords, of escaping, and of the string types that are text (others are hex, as `#1605...`).
+//! All single-byte string types are decoded as UTF-8.
 
 use std::fmt::Write as _;
 
 use x509_parser::asn1_rs::{Any, FromDer as _, Oid, oid};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-/// Attributes that RFC 2253 has a word for. All others are written by number.
+/// The attributes that have a keyword in RFC 2253. All others are written as dotted OIDs.
 static WORDS: [(Oid<'static>, &str); 9] = [
     (oid!(2.5.4.3), "CN"),
     (oid!(2.5.4.6), "C"),
@@ -26,10 +25,10 @@ static WORDS: [(Oid<'static>, &str); 9] = [
 /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString.
 const TEXTS: [u8; 6] = [12, 19, 20, 22, 27, 30];
 
-/// What has a meaning in the text of a name.
+/// The characters that must be escaped in a value.
 const ESCAPED: &str = ",=+<>#;\"\\";
 
-/// The name as `X500Principal.getName()` gives it: the last part first.
+/// Formats a name like `X500Principal.getName()`, with the last RDN first.
 pub(super) fn rfc2253(name: &X509Name<'_>) -> String {
     let parts: Vec<String> = name
         .iter_rdn()
@@ -81,7 +80,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The value as DER, in hexadecimal.
+/// Returns the DER encoding of a value in hexadecimal.
 fn hex(value: &Any<'_>) -> String {
     let length = value.data.len();
     let mut bytes = identifier(value).to_vec();
@@ -99,7 +98,7 @@ fn hex(value: &Any<'_>) -> String {
     text
 }
 
-/// Escapes what has a meaning, and blanks at both ends.
+/// Escapes special characters and leading and trailing spaces.
 fn escaped(text: &str) -> String {
     let is_blank = |c: char| matches!(c, ' ' | '\r');
     let from = text.len() - text.trim_start_matches(is_blank).len();

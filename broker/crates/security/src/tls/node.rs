@@ -1,4 +1,4 @@
-//! The TLS of all listeners of a node, which follows its settings and files.
+//! The TLS state of all listeners of a node. It is reloaded when configs or files change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -15,36 +15,36 @@ use super::material::{Material, Problem, TlsError};
 use super::renewal::{Renewal, check_time, may_replace};
 use super::{ClientTls, ServerSide, ServerTls};
 
-/// How often files are compared with what was read.
+/// How often keystores and truststores are checked for changes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// How this node speaks TLS, by listener.
+/// The TLS state of this node, by listener name.
 #[derive(Debug, Default)]
 pub struct NodeTls(BTreeMap<String, ListenerTls>);
 
-/// Its own listeners have a server's end; those of others that it connects to have a client's.
+/// `server` is set for this node's own listeners, and `client` for listeners that it connects to on other nodes.
 #[derive(Debug)]
 struct ListenerTls {
     server: Option<Arc<ServerTls>>,
     client: Option<Arc<ClientTls>>,
-    /// Other nodes have the same truststore, and have to believe this one.
+    /// Whether other nodes connect to this listener. They are assumed to have the same truststore.
     is_among_nodes: bool,
     renewal: Mutex<Renewal>,
-    /// How many days the certificate had left when that was said last.
+    /// The days until expiry at the time of the last warning.
     days_said: AtomicI64,
 }
 
-/// Both ends, made of one material.
+/// The server and client configs built from one snapshot.
 struct Ends {
     server: Option<ServerSide>,
     client: Option<rustls::ClientConfig>,
 }
 
 impl NodeTls {
-    /// Reads keys and certificates of all listeners that speak TLS.
+    /// Loads the keys and certificates of all TLS listeners.
     ///
     /// # Errors
-    /// What is wrong with the files or settings of a listener, and what to do.
+    /// The files or configs of a listener are invalid.
     pub fn open(config: &BrokerConfig) -> Result<Self, TlsError> {
         let listeners = &config.listeners;
         let own = listeners.bound.iter().chain(&listeners.controller).chain(&config.http.listeners);
@@ -64,17 +64,17 @@ impl NodeTls {
         Ok(Self(all))
     }
 
-    /// For those who connect to a listener of this node. None: it does not speak TLS.
+    /// Returns the state for incoming connections on `listener`, or `None` if it does not use TLS.
     pub fn server(&self, listener: &str) -> Option<&Arc<ServerTls>> {
         self.0.get(listener)?.server.as_ref()
     }
 
-    /// For connecting to this listener of other nodes. None: it does not speak TLS.
+    /// Returns the state for connections to `listener` on other nodes, or `None` if it does not use TLS.
     pub fn client(&self, listener: &str) -> Option<&Arc<ClientTls>> {
         self.0.get(listener)?.client.as_ref()
     }
 
-    /// The listeners of this node, and when their certificates expire.
+    /// Returns the certificate expiry of each TLS listener of this node.
     pub fn expiries(&self) -> Vec<(&str, Expiry)> {
         let mut expiries = Vec::new();
         for (name, listener) in &self.0 {
@@ -85,10 +85,10 @@ impl NodeTls {
         expiries
     }
 
-    /// Whether the listeners could go on with these settings.
+    /// Validates changed TLS configs without applying them.
     ///
     /// # Errors
-    /// What is wrong with the changed ones.
+    /// The new configs or files of a listener are invalid.
     pub fn check(&self, config: &BrokerConfig) -> Result<(), TlsError> {
         for (name, listener) in &self.0 {
             let tls = config.tls(name)?;
@@ -101,7 +101,7 @@ impl NodeTls {
         Ok(())
     }
 
-    /// Takes over what has changed in settings and files. Connections that are there go on.
+    /// Reloads changed configs and files. Existing connections are not affected.
     pub fn renew(&self, config: &BrokerConfig) {
         for (name, listener) in &self.0 {
             match config.tls(name) {
@@ -111,8 +111,8 @@ impl NodeTls {
         }
     }
 
-    /// Compares the files with what was read, as long as the node runs. Symbolic links are followed anew each
-    /// time: Kubernetes renews by swapping one.
+    /// Polls the stores for changes until the node stops. Symlinks are resolved each time, because Kubernetes updates a
+    /// secret by swapping one.
     pub async fn watch(tls: Weak<Self>, config: Weak<LiveConfig>, clock: Clock) {
         let mut looks = tokio::time::interval(LOOK_INTERVAL);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -152,10 +152,11 @@ impl ListenerTls {
         Ok(Self { server, client, is_among_nodes, renewal, days_said: AtomicI64::new(i64::MAX) })
     }
 
-    /// What both ends would be with other material.
+    /// Validates new material and builds its configs.
     fn make(&self, now: &Material, hosts: &[ServerName<'_>]) -> Result<Ends, Problem> {
         let shown = now.shown()?;
-        // The one that is in force is no worse for another truststore.
+        // Check the validity period only of a new certificate, so that a truststore change is not blocked by the
+        // current one.
         if self.server.as_ref().is_none_or(|server| server.0.load().shown[..] != shown[..]) {
             check_time(&shown, UnixTime::now())?;
         }
@@ -209,7 +210,7 @@ impl ListenerTls {
         }
     }
 
-    /// Warns once a day of a certificate that expires soon.
+    /// Logs a daily warning if the certificate expires soon.
     fn say_expiry(&self, listener: &str, now: UnixTime) {
         let Some(server) = &self.server else { return };
         let Some(expiry) = Expiry::of(&server.0.load().shown) else { return };
@@ -221,7 +222,7 @@ impl ListenerTls {
     }
 }
 
-/// The hosts to which clients and other nodes are sent for a listener of this node.
+/// Returns the advertised hosts of a listener of this node.
 fn hosts(config: &BrokerConfig, listener: &str) -> Vec<ServerName<'static>> {
     let hosts = config.hosts_of(listener).into_iter();
     hosts.filter_map(|host| super::hosts::server_name(host).ok()).collect()

@@ -1,7 +1,7 @@
-//! Protocols and cipher suites by Java's names.
+//! Selects TLS versions and cipher suites by their Java names.
 //!
-//! What we do not speak is left out with a warning, as long as something is left: files name old protocols
-//! beside new ones, and suites with CBC beside better ones.
+//! Unsupported entries are skipped with a warning if at least one supported entry remains, because existing configs
+//! often list old versions and CBC suites next to modern ones.
 
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
@@ -9,7 +9,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::provider::provider;
 
-/// What a listener speaks, and what it was asked for and does not.
+/// The enabled TLS versions and cipher suites of a listener, with warnings about unsupported ones.
 #[derive(Debug)]
 pub(super) struct Spoken {
     pub(super) provider: CryptoProvider,
@@ -17,7 +17,7 @@ pub(super) struct Spoken {
     pub(super) warnings: Vec<String>,
 }
 
-/// Nothing of what was asked for is spoken here.
+/// None of the configured TLS versions or cipher suites is supported.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NothingSpoken {
     #[error("ssl.enabled.protocols={0}: only TLSv1.2 and TLSv1.3 are supported")]
@@ -27,7 +27,7 @@ pub enum NothingSpoken {
 }
 
 impl Spoken {
-    /// Both as in the configuration; no suites mean all.
+    /// Applies `ssl.enabled.protocols` and `ssl.cipher.suites`. An empty `suites` enables all.
     pub(super) fn new(protocols: &[String], suites: &[String]) -> Result<Self, NothingSpoken> {
         let mut warnings = Vec::new();
         let mut versions = Vec::new();
@@ -67,7 +67,7 @@ impl Spoken {
     }
 }
 
-/// `TLS_AES_256_GCM_SHA384` is `TLS13_AES_256_GCM_SHA384` here.
+/// Returns Java's name of a suite. rustls uses the prefix `TLS13_` where Java uses `TLS_`.
 fn java_name(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)
 }

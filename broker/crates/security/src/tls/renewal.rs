@@ -1,8 +1,8 @@
-//! When changed keys and certificates are taken.
+//! Decides when changed keys and certificates are reloaded.
 //!
-//! A renewal changes several files, one after the other, and one file while it is being written: so what has
-//! changed on disk is taken when it has stayed the same from one look to the next, and if it fits. Until then
-//! what was there stays in force. Changed settings come all at once and are taken at once.
+//! A renewal may write several files, and a file may be read while it is half written. A change on disk is therefore
+//! applied only if it is the same in two consecutive polls and is valid. Config changes are atomic and apply
+//! immediately.
 
 use broker_config::tls::TlsConfig;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -12,23 +12,23 @@ use super::hosts;
 use super::material::{Material, Problem};
 use super::name::rfc2253;
 
-/// What is known of the material of one listener.
+/// The reload state of one listener.
 #[derive(Debug)]
 pub(super) struct Renewal {
     in_force: Material,
     change: Option<Change>,
 }
 
-/// Something else than what is in force.
+/// A change that has not been applied.
 #[derive(Debug, PartialEq, Eq)]
 enum Change {
-    /// Seen at the last look.
+    /// First seen in the last poll.
     Seen(Material),
-    /// Looked into, and of no use.
+    /// Validated and rejected.
     Refused(Material),
-    /// It will be of use later. That has been said.
+    /// The certificate is not valid yet, which has been logged.
     Early(Material),
-    /// There is a file that cannot be read, which has been said.
+    /// A file cannot be read, which has been logged.
     Unreadable(String),
 }
 
@@ -37,7 +37,7 @@ impl Renewal {
         Self { in_force, change: None }
     }
 
-    /// Whether what is there now is to be taken.
+    /// Records the result of a poll and returns whether to try applying it.
     pub(super) fn look(&mut self, now: &Material) -> bool {
         if *now == self.in_force {
             self.change = None;
@@ -60,13 +60,13 @@ impl Renewal {
         *self = Self::new(now);
     }
 
-    /// What is there now cannot be taken. Returns whether that is news.
+    /// Records that the material was rejected. Returns whether this still needs to be logged.
     pub(super) fn refused(&mut self, now: Material, problem: &Problem) -> bool {
         let is_early = matches!(problem, Problem::Early { .. });
         self.note(if is_early { Change::Early(now) } else { Change::Refused(now) })
     }
 
-    /// A file cannot be read. Returns whether that is news.
+    /// Records that a file cannot be read. Returns whether this still needs to be logged.
     pub(super) fn unreadable(&mut self, problem: &Problem) -> bool {
         self.note(Change::Unreadable(problem.to_string()))
     }
@@ -79,10 +79,10 @@ impl Renewal {
     }
 }
 
-/// Whether a certificate is worth showing at this time.
+/// Checks the validity period of the leaf certificate.
 ///
 /// # Errors
-/// It has expired, or is not valid yet: nobody would connect any more.
+/// It has expired or is not valid yet.
 pub(super) fn check_time(shown: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Problem> {
     let (Some(own), Some(now)) = (own(shown), asn1(now)) else { return Ok(()) };
     let validity = own.validity();
@@ -95,9 +95,9 @@ pub(super) fn check_time(shown: &[CertificateDer<'_>], now: UnixTime) -> Result<
     Ok(())
 }
 
-/// Whether a new certificate may take the place of the old one without a restart: clients and other nodes
-/// know this node by its names (`ssl.allow.dn.changes`, `ssl.allow.san.changes`). One that has expired, or that names
-/// none of the `hosts` to which they are sent, helps nobody: whatever is valid takes its place.
+/// Checks that a new certificate keeps the DN and SANs of the old one, unless `ssl.allow.dn.changes` or
+/// `ssl.allow.san.changes` is set. Any certificate may replace one that has expired or matches none of the advertised
+/// `hosts`.
 pub(super) fn may_replace(
     old: &[CertificateDer<'_>],
     new: &[CertificateDer<'_>],
@@ -124,7 +124,7 @@ pub(super) fn may_replace(
     Ok(())
 }
 
-/// The first of a chain.
+/// Parses the first certificate of a chain.
 pub(super) fn own<'a>(shown: &'a [CertificateDer<'_>]) -> Option<X509Certificate<'a>> {
     X509Certificate::from_der(shown.first()?).ok().map(|(_, own)| own)
 }

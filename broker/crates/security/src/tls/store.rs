@@ -1,8 +1,7 @@
-//! Keystores and truststores in all the forms in which people have them, told apart by their bytes.
+//! Reads keystores and truststores in PKCS#12, JKS, PEM or DER format, detected from their contents.
 //!
-//! Names and types lie: keytool has written PKCS#12 since Java 9 into files called `.jks`, beside a
-//! `ssl.keystore.type` of JKS, and Java loads them. What is trusted is what Java would trust: never an
-//! authority that only lies beside a key because its chain was stored with it.
+//! File names and `ssl.keystore.type` are unreliable: since Java 9, keytool writes PKCS#12 even to `.jks` files, and
+//! Java loads them as type JKS. As in Java, a CA that is present only as part of a key's chain is not trusted.
 
 mod jks;
 mod pem;
@@ -14,33 +13,33 @@ use x509_parser::prelude::X509Certificate;
 
 pub(super) use self::pkcs12::tlv;
 
-/// What a store holds.
+/// The contents of a keystore or truststore.
 #[derive(Debug, Default)]
 pub(super) struct Store {
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
-    /// All certificates, in their order: those of the keys and those of authorities.
+    /// All certificates in file order, including CAs.
     pub(super) certificates: Vec<CertificateDer<'static>>,
-    /// Those that count where this is a truststore.
+    /// The certificates that are trusted if this is a truststore.
     pub(super) trusted: Vec<CertificateDer<'static>>,
 }
 
-/// What opens a store.
+/// The passwords of a store.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Passwords<'a> {
     pub(super) store: Option<&'a str>,
-    /// Of the private key; where none is given it is that of the store.
+    /// The password of the private key. It defaults to the store password.
     pub(super) key: Option<&'a str>,
 }
 
-/// What a store is read for.
+/// Whether a store is read as a keystore or as a truststore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Identity,
-    /// Its keys are left alone: nobody has to know their passwords.
+    /// Private keys are skipped, so their passwords are not needed.
     Trust,
 }
 
-/// Why a store cannot be used, and what to do.
+/// The reason why a store cannot be read. The message includes the fix.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum StoreError {
     #[error("it is empty")]

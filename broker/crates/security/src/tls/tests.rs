@@ -1,4 +1,4 @@
-//! Handshakes in memory between the two ends that a configuration makes.
+//! In-memory TLS handshakes between a server and a client built from broker configs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::material::{Material, Problem};
 use super::*;
 
-/// Who signs certificates.
+/// A test CA.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
@@ -59,7 +59,7 @@ impl Authority {
 }
 
 impl Person {
-    /// Signed by nobody else.
+    /// Creates a self-signed certificate.
     fn alone(params: &CertificateParams) -> Self {
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap().pem();
@@ -97,7 +97,7 @@ impl Files {
         path
     }
 
-    /// The settings of one who is `person` and believes `trusted`.
+    /// Writes a keystore and a truststore, and returns the configs that use them.
     fn who(&self, name: &str, person: &Person, trusted: &[&str]) -> Vec<String> {
         let keystore = self.write(&format!("{name}.keystore"), person.pem());
         let truststore = self.write(&format!("{name}.truststore"), trusted.concat());
@@ -127,7 +127,7 @@ fn client(settings: &[String], more: &[&str]) -> ClientTls {
     ClientTls::new(material(settings, more).unwrap().client().unwrap())
 }
 
-/// Connects both, and says who the client is to the server, or who of them refuses and why.
+/// Runs a handshake. Returns the client's principal, or the side that failed and its error.
 fn meet(server: &ServerTls, client: &ClientTls, host: &str) -> Result<String, String> {
     let (config, name) = client.for_host(host).unwrap();
     let mut near = ClientConnection::new(config, name).unwrap();
@@ -187,7 +187,7 @@ fn old_forms_of_certificates_are_taken_as_java_takes_them() {
         let as_server = meet(&server(&settings, &[]), &client(&far, &[]), "localhost");
         (as_client, as_server)
     };
-    // An authority that serves by itself, as `openssl req -x509` makes one.
+    // A CA certificate used as a leaf, as `openssl req -x509` creates it.
     let mut own = params("own");
     own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let (client, server) = meets("own", &ca.sign(&own), "");
@@ -211,7 +211,7 @@ fn who_is_trusted_vouches_for_nobody_else() {
     let forged = client(&files.who("forged", &forged, &[&ca.pem]), &[]);
     let refused = meet(&broker, &forged, "localhost").unwrap_err();
     assert!(refused.starts_with("server: "), "{refused}");
-    // Neither does she when she shows her own certificate with it.
+    // It also fails if the chain includes Alice's certificate.
     let mut chain = by_alice.person("admin");
     chain.certificate.push_str(&alice.pem());
     let forged = client(&files.who("forged", &chain, &[&ca.pem]), &[]);
@@ -297,7 +297,7 @@ fn a_renewed_pair_is_taken_when_it_fits() {
         config(&settings, &["listeners=SSL://localhost:9093", "inter.broker.listener.name=SSL"]);
     let tls = NodeTls::open(&config).unwrap();
     let alice = client(&files.who("alice", &ca.person("alice"), &[&ca.pem]), &[]);
-    // What a look shows whoever connects after it.
+    // Writes the keystore, polls once, and returns the chain that new connections get.
     let look = |key: &Person, certificate: &Person| {
         let pem = format!("{}{}", key.key, certificate.certificate);
         files.write("broker.keystore", pem);
@@ -325,7 +325,7 @@ fn a_renewed_pair_is_taken_when_it_fits() {
     assert_eq!(look(&old, &old), after, "an expired certificate must not be loaded");
 }
 
-/// An operator mends it by a certificate that has other names, or lacks some.
+/// The replacement may have another DN or fewer SANs.
 #[test]
 fn a_certificate_that_serves_nobody_is_replaced_by_any_other() {
     let (files, ca) = (Files::new(), Authority::new("ca"));
@@ -349,7 +349,7 @@ fn a_certificate_that_serves_nobody_is_replaced_by_any_other() {
     }
 }
 
-/// The clock of who has signed it may be ahead.
+/// The CA's clock may be ahead.
 #[test]
 fn a_certificate_that_is_not_valid_yet_is_taken_when_it_is() {
     let (files, ca) = (Files::new(), Authority::new("ca"));
@@ -364,7 +364,7 @@ fn a_certificate_that_is_not_valid_yet_is_taken_when_it_is() {
     let problem = renewal::check_time(&shown, at(1_800_000_000)).unwrap_err();
     assert!(problem.to_string().contains("is not valid before Jan  1 00:00:00 2100"), "{problem}");
     assert!(renewal::check_time(&shown, at(4_102_444_801)).is_ok());
-    // Until then it is looked at again and again, and said once.
+    // Until then, every poll retries it, but the error is logged only once.
     let mut known =
         renewal::Renewal::new(self::material(&settings, &["ssl.client.auth=required"]).unwrap());
     assert!(known.look(&material));
@@ -373,7 +373,7 @@ fn a_certificate_that_is_not_valid_yet_is_taken_when_it_is() {
     assert!(!known.refused(material, &problem));
 }
 
-/// It may be from a public authority, and the truststore for clients only.
+/// The certificate may be from a public CA, while the truststore is only for clients.
 #[test]
 fn who_is_alone_renews_a_certificate_that_he_himself_would_not_believe() {
     let (files, ca, public) = (Files::new(), Authority::new("ca"), Authority::new("public"));
@@ -383,7 +383,7 @@ fn who_is_alone_renews_a_certificate_that_he_himself_would_not_believe() {
     let shown = || tls.server("SSL").unwrap().0.load().shown.clone();
     let before = shown();
     files.write("broker.keystore", public.person("broker").pem());
-    // What is new is taken once it stays.
+    // A change is applied once it is the same in two polls.
     tls.renew(&config);
     tls.renew(&config);
     assert_ne!(shown(), before);
@@ -450,7 +450,7 @@ fn stores_open_with_their_passwords() {
         EncryptionAlgorithm::PbeWithShaAnd40BitRc4Cbc,
     ] {
         let store = broker.pkcs12("secret", algorithm);
-        // As keytool calls it.
+        // keytool writes PKCS#12 to files named `.jks`.
         let path = files.write("broker.jks", store);
         let settings = [format!("ssl.keystore.location={}", path.display())];
         let made = |more: &[&str]| material(&settings, more).and_then(|made| made.server());

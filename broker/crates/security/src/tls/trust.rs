@@ -1,9 +1,10 @@
-//! Whom we believe: the certificates of a truststore, and what follows from them, as in Java.
+//! Validates certificate chains against a truststore, as Java does.
 //!
-//! - A certificate that lies itself in the truststore is believed, whatever else it says.
-//! - Only authorities vouch for others. Who lies in the truststore for himself does not: webpki would let him.
+//! - A certificate that is itself in the truststore is trusted, regardless of its contents.
+//! - Only a CA can issue certificates. webpki would also let a trusted leaf certificate do so.
 //! - Every other certificate must pass the checks in `rules.rs`, which Java makes and webpki omits.
-//! - webpki then validates the chain. If it rejects a chain that has a [`LegacyFeature`], `chain.rs` validates it instead.
+//! - webpki then validates the chain. If it rejects a chain that has a [`LegacyFeature`], `chain.rs` validates it
+//!   instead.
 //!
 //! `tests/tests/it/security/x509.rs` compares the results with Java's.
 
@@ -29,7 +30,7 @@ use super::name;
 /// The number of subjects with legacy certificates that are logged for one truststore.
 const LOGGED_SUBJECTS_MAX: usize = 1000;
 
-/// Where systems keep the authorities that they believe: Debian, Red Hat, SUSE, Alpine.
+/// The system CA bundles of Debian, Red Hat, SUSE and Alpine.
 const OF_MACHINE: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -37,19 +38,19 @@ const OF_MACHINE: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// What the peer wants to be.
+/// The TLS role of the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PeerRole {
     Client,
     Server,
 }
 
-/// The certificates that we believe.
+/// The trust anchors of a truststore.
 #[derive(Debug)]
 pub(super) struct Trust {
     anchors: Vec<Anchor>,
     roots: Arc<RootCertStore>,
-    /// webpki's judge of clients. None: it can use no certificate of the truststore.
+    /// webpki's client verifier. `None` if it can use none of the anchors.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     provider: Arc<CryptoProvider>,
     logged_subjects: Mutex<HashSet<String>>,
@@ -57,7 +58,7 @@ pub(super) struct Trust {
 
 #[derive(Debug)]
 struct Anchor {
-    /// In DER.
+    /// DER-encoded.
     subject: Vec<u8>,
     certificate: CertificateDer<'static>,
     is_authority: bool,
@@ -69,7 +70,7 @@ impl Anchor {
         let subject = parsed.subject().as_raw().to_vec();
         let is_authority = match parsed.version() {
             X509Version::V3 => rules::is_authority(&parsed),
-            // Older ones do not say. An authority has signed itself.
+            // Older versions have no basic constraints, so a self-signed certificate counts as a CA.
             _ => parsed.issuer().as_raw() == subject,
         };
         Some(Self { subject, certificate, is_authority })
@@ -91,23 +92,22 @@ impl Trust {
         Self { anchors, roots, clients, provider, logged_subjects: Mutex::default() }
     }
 
-    /// The file with the authorities that this machine believes.
+    /// Returns the path of the system CA bundle.
     pub(super) fn file_of_machine() -> Option<&'static Path> {
         OF_MACHINE.iter().map(Path::new).find(|path| path.exists())
     }
 
-    /// Leaves the judgement to webpki alone. The authorities that a machine believes make no certificates of old
-    /// forms any more, and nobody should.
+    /// Disables the legacy validator, for the system CAs. Public CAs no longer issue legacy certificates.
     pub(super) fn strict(self) -> Self {
         Self { anchors: Vec::new(), ..self }
     }
 
-    /// The names that clients choose their certificate by.
+    /// Returns the subjects of the anchors, which clients use to select a certificate.
     pub(super) fn subjects(&self) -> Vec<DistinguishedName> {
         self.anchors.iter().map(|anchor| anchor.subject.clone().into()).collect()
     }
 
-    /// Whether we believe that the peer is who its certificate says.
+    /// Validates the peer's certificate chain.
     pub(super) fn judge(
         &self,
         peer: PeerRole,

@@ -1,6 +1,6 @@
-//! What rustls asks in a handshake: is the peer who it says it is, and is this its signature?
+//! The rustls verifiers for peer certificates and handshake signatures.
 //!
-//! rustls' own answers want certificates in a form that Java does not ask for; see [`Trust`].
+//! The built-in verifiers reject certificates that Java accepts. See [`Trust`].
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::trust::{PeerRole, Trust};
 use super::unsupported::{self, Unsupported};
 use super::{hosts, rsa_pss, server_name};
 
-/// Judges who connects to us.
+/// Verifies client certificates on incoming connections.
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
@@ -27,12 +27,12 @@ pub(super) struct Clients {
     signatures: Signatures,
 }
 
-/// Judges whom we connect to.
+/// Verifies server certificates on outgoing connections.
 #[derive(Debug)]
 pub(super) struct Servers {
-    /// None: everybody will do.
+    /// `None` accepts any certificate.
     trust: Option<Trust>,
-    /// Whether a certificate must name the host.
+    /// Whether the certificate must match the hostname.
     identifies: bool,
     signatures: Signatures,
 }
@@ -139,7 +139,7 @@ impl ServerCertVerifier for Servers {
 }
 
 impl Signatures {
-    /// TLS 1.2 does not say which curve a scheme means, so several algorithms may fit.
+    /// In TLS 1.2 a scheme does not determine the curve, so several algorithms may match.
     fn tls12(
         &self,
         message: &[u8],

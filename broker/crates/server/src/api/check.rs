@@ -1,28 +1,29 @@
-//! What the authorizer is asked before a request is answered: the last column of the table of APIs.
+//! The authorization checks of each API: the last column of the API table.
 //!
-//! A row without it does not compile. A handler that asks something else than its row says, stops every
-//! build with debug assertions; `tests/tests/it/security/matrix.rs` shows that nothing is asked in vain.
+//! Every row must declare them. With debug assertions, a handler that performs an undeclared check panics.
+//! `tests/tests/it/security/matrix.rs` verifies that every declared check has an effect.
 
 use broker_security::{Operation, ResourceType};
 use protocol_codec::ApiKey;
 
 use crate::api::find;
 
-/// What the client must be allowed to do.
+/// How an API is authorized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// The wrapper asks this before the handler sees the request.
+    /// The wrapper performs this check before it calls the handler.
     First(Question),
-    /// The handler asks these, for what the request names or the answer would show.
+    /// The handler performs these checks on the resources in the request or the response.
     Handler(&'static [Question]),
-    /// The authorizer is not asked, for this reason: whoever reaches the listener is answered.
+    /// The API needs no authorization, for the given reason.
     Unchecked(&'static str),
 }
 
-/// Whether somebody may do this to a resource of a kind.
+/// An operation on a type of resource.
 pub type Question = (Operation, ResourceType);
 
 impl Check {
+    /// Returns all actions that the API may check.
     pub fn questions(&self) -> &[Question] {
         match self {
             Self::First(question) => std::slice::from_ref(question),
@@ -32,7 +33,7 @@ impl Check {
     }
 }
 
-/// Whether the row of an API says that this is asked.
+/// Returns whether the API's row declares this check.
 pub fn declares(api: ApiKey, question: Question) -> bool {
     find(api).is_some_and(|row| row.check.questions().contains(&question))
 }

@@ -21,10 +21,10 @@ use crate::net::rlimit::Left;
 use crate::net::{TooManyConnections, rlimit};
 use crate::quota::{Arrival, cpu_time};
 
-/// How long to wait when the process has no descriptor left, unless a connection ends earlier.
+/// The backoff after `accept` fails for lack of file descriptors.
 const NO_DESCRIPTORS_PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts connections until the broker drains. Returns the accepting tasks.
+/// Spawns one accept loop per socket and returns their handles.
 pub fn spawn_acceptors(
     listener: Listener,
     broker: &Arc<Broker>,
@@ -56,8 +56,8 @@ async fn accept(socket: TcpListener, entrance: Arc<Entrance>, broker: Arc<Broker
             }
             Err(error) if is_of_connection(&error) => {}
             Err(error) => {
-                // No descriptor or no memory: the connection stays in the backlog. Waiting keeps
-                // this from turning in a circle.
+                // The process is out of descriptors or memory, and the connection stays in the backlog. Back off to
+                // avoid a busy loop.
                 if !std::mem::replace(&mut out_of_descriptors, true) {
                     tracing::error!(listener = %name, %error, "Cannot accept connections");
                 }
@@ -67,7 +67,7 @@ async fn accept(socket: TcpListener, entrance: Arc<Entrance>, broker: Arc<Broker
     }
 }
 
-/// Errors of the one connection that was to be accepted.
+/// Returns whether an `accept` error affects only that one connection.
 fn is_of_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -77,7 +77,7 @@ fn is_of_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Closes a connection after a while: at once where descriptors are short.
+/// Closes a rate-limited connection after a delay, or immediately if file descriptors are scarce.
 fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, broker: &Broker) {
     broker.net().refusals.report(peer, &TooManyConnections::Rate);
     if rlimit::left_beyond(stream.as_raw_fd()) == Left::Plenty {
@@ -115,7 +115,7 @@ fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, broker: 
     tokio::spawn(run(stream, entrance.clone(), broker.clone(), Arc::new(info), permit));
 }
 
-/// Whether clients have another listener than this one.
+/// Returns whether only other nodes use this listener.
 fn is_for_nodes(info: &ListenerInfo, broker: &Broker) -> bool {
     let listeners = &broker.config().listeners;
     info.kind == ListenerKind::Controller
@@ -129,8 +129,7 @@ async fn run(
     info: Arc<ConnectionInfo>,
     permit: ConnectionPermit,
 ) {
-    // On the heap, as whoever hands a future on keeps room for it too; and what only the handshake needs is
-    // given back after it.
+    // Box the futures to keep the task small, and to free the handshake state once it completes.
     let serving = Box::pin(async {
         let mut patience = Patience::default();
         let entering = Box::pin(entrance.pass(stream, &info, &mut patience));

@@ -1,4 +1,4 @@
-//! The requests of one connection that have started and whose answers have not left, in order.
+//! The ordered queue of a connection's in-flight requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ use crate::broker::Broker;
 use crate::dispatch::{Running, overlaps};
 use crate::response::{Answered, Fault, Reply};
 
-/// Requests that one connection may have under way.
+/// The maximum number of in-flight requests per connection.
 const PENDING_MAX: usize = 256;
 
-/// The requests under way on one connection.
+/// The in-flight requests of one connection.
 #[derive(Debug)]
 pub struct Pending<'a> {
     slots: VecDeque<Slot<'a>>,
-    /// How many slots have not finished.
+    /// The number of unfinished requests.
     running: usize,
-    /// How many of those are not to be overlapped.
+    /// The number of unfinished requests that no other request may overlap.
     exclusive: usize,
-    /// How many requests of the whole broker wait for something.
+    /// The broker-wide count of waiting requests.
     waiting: &'a AtomicUsize,
     connection: &'a Arc<ConnectionInfo>,
     broker: &'a Broker,
@@ -41,6 +41,7 @@ enum Slot<'a> {
 }
 
 impl<'a> Pending<'a> {
+    /// Creates an empty queue for `connection`.
     pub fn new(
         waiting: &'a AtomicUsize,
         connection: &'a Arc<ConnectionInfo>,
@@ -50,39 +51,42 @@ impl<'a> Pending<'a> {
         Self { slots, running: 0, exclusive: 0, waiting, connection, broker }
     }
 
+    /// Returns whether no request is in flight.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// A single request waits, and nothing may start beside it.
+    /// Returns whether the only in-flight request is waiting and cannot be overlapped.
     pub fn waits_alone(&self) -> bool {
         self.slots.len() == 1 && self.exclusive == 1
     }
 
-    /// A single request is under way, and its answer is for nobody once the client has gone.
+    /// Returns whether the only in-flight request is a long poll that can be cancelled if the client disconnects.
     pub fn ends_with_client(&self) -> bool {
         let waits = |slot: &Slot<'_>| matches!(slot, Slot::Running(one) if one.waits() == Waits::WhileConnected);
         self.slots.len() == 1 && self.slots.front().is_some_and(waits)
     }
 
-    /// The client has gone: what waits is for nobody. What he has sent behind it still counts.
+    /// Cancels the in-flight requests after the client has disconnected. Requests that it sent later are still
+    /// processed.
     pub fn abandon(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
         (self.running, self.exclusive) = (0, 0);
         self.slots.clear();
     }
 
+    /// Returns whether another request fits into the queue.
     pub fn has_room(&self) -> bool {
         self.slots.len() < PENDING_MAX
     }
 
-    /// Whether this request may start while those before it are still under way.
+    /// Returns whether this request may start, given the requests in flight.
     pub fn may_start(&self, frame: &[u8]) -> bool {
         let may_overlap = self.exclusive == 0 && !self.connection.is_held();
         self.running == 0 || (may_overlap && overlaps(frame) && self.has_room())
     }
 
-    /// Starts a request: most have finished when this returns.
+    /// Starts a request. Most requests finish in this first poll.
     pub fn start(&mut self, mut request: Running<'a>, cx: &mut Context<'_>) {
         match request.poll(cx) {
             Poll::Ready(result) => self.slots.push_back(Slot::Finished(result)),
@@ -95,7 +99,7 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Polls what is under way. True: the first answer is there, or another request may start.
+    /// Polls the running requests. Returns `true` if the next response is ready or another request may start.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let was_held = self.connection.is_held();
         if self.running > 0 {
@@ -113,8 +117,10 @@ impl<'a> Pending<'a> {
         goes_on || matches!(self.slots.front(), Some(Slot::Finished(_)))
     }
 
-    /// Moves the answers whose turn it is to the output. Returns for how long the client is to be
-    /// silent then.
+    /// Moves the finished responses at the front to `output`, and returns how long to throttle the client.
+    ///
+    /// # Errors
+    /// A request failed fatally, or there is no memory for its response.
     pub fn take_finished(
         &mut self,
         output: &mut Output,
@@ -158,8 +164,8 @@ impl<'a> Pending<'a> {
     }
 }
 
-/// Whether what has waited may still be answered: what has come meanwhile is not for who was removed. Others hear the
-/// end of what they have begun, as who removes himself does.
+/// Revalidates the credential after a long poll, so that a revoked client gets no data that arrived later. Other
+/// requests always get their response, for example when a user deletes itself.
 fn judge_again(broker: &Broker, client: &ConnectionInfo, waits: Waits) -> Result<(), Fault> {
     if waits == Waits::WhileConnected {
         broker.authenticator().confirm(client, || broker.clock().wall_ms())?;

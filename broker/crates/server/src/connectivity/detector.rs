@@ -1,4 +1,4 @@
-//! The failure detector: counts how long the controller and each broker have been silent. It performs no I/O.
+//! The failure detector: counts how long the controller and each broker have not responded. It performs no I/O.
 //!
 //! Time is counted in ticks that this process has executed. A broker that is paused or short of CPU executes fewer
 //! ticks, so it does not blame its peers for responses that it has not read yet.
@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The interval between two ticks.
 pub(crate) const TICK_MS: i64 = 500;
 
-/// The shortest silence that counts as a fault.
+/// The shortest time without a response that counts as a fault.
 const TIMEOUT_MIN_MS: i64 = 4_000;
 
 /// The timeout is this much shorter than `broker.session.timeout.ms`. The controller needs the time to receive and
 /// compare the reports, so a broken link moves leaders about as early as an expired session does.
 const REACTION_MS: i64 = 2_000;
 
-/// A broker is probed after this many silent ticks. An idle leader responds to a fetch about once per tick.
+/// A broker is probed after this many ticks without a response. An idle leader responds to a fetch about once per tick.
 const PROBE_AFTER_TICKS: i64 = 2;
 
 /// The conclusions of the detector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Heartbeats have gone unanswered for so long that other brokers may have replaced this one.
+    /// Heartbeats have had no response for so long that other brokers may have replaced this one.
     pub lost_controller: bool,
     /// The active brokers whose inter-broker listener does not respond.
     pub unreachable: BTreeSet<i32>,
@@ -59,7 +59,7 @@ impl Detector {
     }
 
     pub(crate) fn controller_responded(&mut self, is_fenced: bool) {
-        // The peers were probably silent because of this broker's own outage, which has just ended.
+        // The peers probably did not respond because of this broker's own outage, which has just ended.
         if is_fenced || self.has_lost_controller() {
             self.silent_ticks.clear();
         }

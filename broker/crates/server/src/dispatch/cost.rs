@@ -76,8 +76,8 @@ enum WhileWaiting {
     Keep,
     /// The handler has moved the request into the coordinator, and may wait for minutes.
     Release,
-    /// The handler holds only its response. The charge moves to the budget for unsent responses if that has room, so that
-    /// slow followers do not delay other requests.
+    /// The handler holds only its response. The charge moves to the budget for unsent responses if that has capacity,
+    /// so that slow followers do not delay other requests.
     Transfer,
 }
 
@@ -174,7 +174,7 @@ impl Admission {
     }
 }
 
-/// Decodes a request and charges its cost. Waits if the budget has no room.
+/// Decodes a request and charges its cost. Waits if the budget is exhausted.
 ///
 /// # Errors
 /// Returns [`Fault::Decode`] for a malformed request, [`Fault::TooExpensive`] if the request exceeds the limit for one

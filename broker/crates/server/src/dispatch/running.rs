@@ -1,5 +1,4 @@
-//! A request under way: polled by its connection, inside its span, with its panics kept from
-//! others.
+//! An in-flight request. Its connection polls it inside its tracing span, and its panics are caught.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Poll};
@@ -15,7 +14,7 @@ use crate::api::{Api, Waits};
 use crate::metrics::Metrics;
 use crate::response::{Answered, Fault};
 
-/// One request that has started.
+/// A request in progress.
 pub struct Running<'a> {
     api: &'static Api,
     is_long: bool,
@@ -24,7 +23,7 @@ pub struct Running<'a> {
     future: RequestFuture<'a>,
 }
 
-/// What remains of a request's header while its handler runs.
+/// The header fields that are needed for tracing and metrics while the handler runs.
 #[derive(Debug)]
 pub struct Trace {
     version: i16,
@@ -33,6 +32,7 @@ pub struct Trace {
 }
 
 impl Trace {
+    /// Opens the tracing span for a request.
     pub fn of(context: &RequestContext) -> Self {
         let span = tracing::debug_span!(
             "request",
@@ -46,6 +46,7 @@ impl Trace {
 }
 
 impl<'a> Running<'a> {
+    /// Wraps the future of a started request.
     pub fn new(
         api: &'static Api,
         request_bytes: usize,
@@ -56,21 +57,20 @@ impl<'a> Running<'a> {
         Self { api, is_long: api.runs.is_long(request_bytes), metrics, trace, future }
     }
 
-    /// What it means for its connection that this one waits.
+    /// Returns how this request affects its connection while it waits.
     pub fn waits(&self) -> Waits {
         self.api.waits
     }
 
-    /// The API of the request.
+    /// Returns the API of the request.
     pub fn api(&self) -> ApiKey {
         self.api.key
     }
 
-    /// Goes on with the request. Not to be called again once it was ready.
+    /// Polls the request. Must not be called again after it has returned `Ready`.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Answered, Fault>> {
         let _entered = self.trace.span.enter();
-        // A handler that panicked is never polled again, and what it shares with others is behind
-        // locks that a panic does not poison.
+        // A handler that panicked is never polled again, and shared state is behind locks that do not poison.
         let future = &mut self.future;
         let polled = catch_unwind(AssertUnwindSafe(|| {
             blocking::allow_if(self.is_long, || future.as_mut().poll(cx))

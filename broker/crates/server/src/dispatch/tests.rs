@@ -1,4 +1,4 @@
-//! The wrapper with guards that say no: a denying authorizer, a throttling quota.
+//! Tests of the dispatch wrapper with a denying authorizer and a throttling quota.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ impl Client {
     }
 }
 
-/// Denies everything, and notes what it was asked.
+/// Denies everything and records each check.
 #[derive(Debug, Default)]
 struct DenyAll(Mutex<Vec<String>>);
 
@@ -94,7 +94,7 @@ struct Throttle {
     api: ApiKey,
     time: Duration,
     seen: Mutex<Vec<(ApiKey, String, usize)>>,
-    /// Those that never wait.
+    /// The APIs of requests that were exempt from throttling.
     exempt: Mutex<Vec<ApiKey>>,
 }
 
@@ -154,7 +154,7 @@ async fn what_is_denied_is_answered_with_kafkas_code_and_not_done() {
             "Read Group(\"g\")",
         ]
     );
-    // Everybody may ask what is served.
+    // ApiVersions needs no authorization.
     let versions = client.ask(2, &api_versions::Request::default()).await;
     assert_eq!(versions.error_code, 0);
     node.stop().await;
@@ -205,7 +205,7 @@ async fn topics_are_asked_for_one_by_one() {
     };
     let answer = client.ask(9, &metadata).await;
     assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions.len()), (denied, 0));
-    // A list of all topics holds those that may be seen.
+    // A request for all topics returns only the authorized ones.
     let all = client.ask(9, &metadata::Request { topics: None, ..Default::default() }).await;
     assert_eq!((all.topics.len(), all.brokers.len()), (0, 1));
     let asked = authorizer.0.lock().clone();
@@ -232,7 +232,7 @@ async fn who_is_throttled_is_told_and_not_read_from_for_so_long() {
     client.send(9, &metadata::Request::default()).await;
     client.send(4, &api_versions::Request::default()).await;
     assert_eq!(client.receive::<metadata::Request>(9).await.throttle_time_ms, 400);
-    // It had been sent before the answer came, and is looked at when the time is over.
+    // The second request was sent before the response arrived, but is read only after the throttle time.
     let versions = client.receive::<api_versions::Request>(4).await;
     assert!(begun.elapsed() >= time, "responded after {:?}", begun.elapsed());
     assert_eq!(versions.throttle_time_ms, 0);
@@ -254,7 +254,7 @@ async fn who_may_not_do_what_brokers_do_waits_as_all_clients() {
         let mut client = Client::connect(&node).await;
         client.ask(1, &write_txn_markers::Request::default()).await;
         client.ask(4, &add_partitions_to_txn::Request::default()).await;
-        // Clients speak the older versions.
+        // Clients use the older versions.
         client.ask(3, &add_partitions_to_txn::Request::default()).await;
         assert_eq!(quota.seen.lock().len(), 3);
         assert_eq!(*quota.exempt.lock(), exempt);

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: a producer is about to commit offsets of a group within its transaction.
+//! AddOffsetsToTxn: adds a group's `__consumer_offsets` partition to a producer's transaction.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,7 @@ use crate::broker::Broker;
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_FENCED: i16 = 2;
 
+/// Handles AddOffsetsToTxn.
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let Request { transactional_id, producer_id, producer_epoch, group_id } = request;
     let id = Resource::TransactionalId(&transactional_id);

@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn: a producer says where its transaction is about to write. All of it, or nothing.
+//! AddPartitionsToTxn: adds partitions to a producer's transaction, either all or none.
 //!
-//! From version 4 on other brokers ask, for several producers at a time: they lead the partitions and add
-//! them, or make sure that they were added ([`crate::transaction::verification`]).
+//! From version 4 on, partition leaders send it, for several producers at a time, to add or verify partitions
+//! ([`crate::transaction::verification`]).
 
 use std::collections::HashMap;
 
@@ -25,10 +25,10 @@ use crate::transaction::verification::{self, Question};
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_FENCED: i16 = 2;
 
-/// First version that brokers speak.
+/// The first version for requests from brokers.
 const VERSION_BROKERS: i16 = 4;
 
-/// Partitions that do not belong to the transaction afterwards, and why.
+/// The errors of the partitions that are not in the transaction.
 type Refused = HashMap<Place, ErrorCode>;
 
 pub async fn handle(
@@ -111,7 +111,7 @@ fn by_topic(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
     partitions
 }
 
-/// The answer for each partition: its own error, or that of all.
+/// Builds the result of each partition: its own error if it has one, and `error` otherwise.
 fn results(
     topics: Vec<AddPartitionsToTxnTopic>,
     refused: &Refused,
@@ -129,7 +129,7 @@ fn results(
     topics.into_iter().map(of_topic).collect()
 }
 
-/// What a client may not write to, or what is not there.
+/// Returns the errors of unauthorized and unknown partitions.
 fn refused(
     broker: &Broker,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! AddRaftVoter: a controller that follows the metadata quorum gets a vote in it (KIP-853).
+//! AddRaftVoter: promotes an observer of the metadata quorum to a voter (KIP-853).
 
 use broker_security::context::RequestContext;
 use controller::Voter;
@@ -9,7 +9,8 @@ use protocol_codec::{ErrorCode, Uuid};
 use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
 
-/// Answers once it votes, whatever `ack_when_committed` says. Where it is, it has said itself.
+/// Responds once the node is a voter, regardless of `ack_when_committed`. The request's endpoints are ignored, because
+/// the controller has registered its own.
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let refused = |message: &str| Response {
         error_code: ErrorCode::InvalidRequest.into(),

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: quotas of users, client ids and addresses are set and removed (KIP-546).
+//! AlterClientQuotas: sets and removes the quotas of users, client IDs and IP addresses (KIP-546).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -43,7 +43,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 
 fn alteration(entry: &RequestEntryData) -> QuotaAlteration {
     let text = |text: &StrBytes| Arc::<str>::from(&**text);
-    // Of a type that is named twice the last name counts, as in Kafka.
+    // As in Kafka, the last name wins if an entity type is repeated.
     let entity: BTreeMap<Arc<str>, Option<Arc<str>>> = entry
         .entity
         .iter()
@@ -53,7 +53,7 @@ fn alteration(entry: &RequestEntryData) -> QuotaAlteration {
     QuotaAlteration { entity: entity.into_iter().collect(), ops: ops.collect() }
 }
 
-/// What the controller does not look at: a number that is none, and a host that nobody knows.
+/// Rejects non-finite values and unresolvable hosts, which the controller does not check.
 async fn check(alteration: &QuotaAlteration) -> Result<(), ApiError> {
     let invalid = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     let not_finite = |(_, value): &&(_, Option<f64>)| value.is_some_and(|value| !value.is_finite());

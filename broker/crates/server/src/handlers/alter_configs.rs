@@ -1,4 +1,4 @@
-//! AlterConfigs, the older way: the named configs are set and all others of the resource are gone.
+//! AlterConfigs, the non-incremental API: sets the given configs and removes all others of the resource.
 
 use std::sync::Arc;
 
@@ -50,11 +50,10 @@ fn change(
     Ok(ConfigChange { resource: named, operations: ConfigOperations::Replace(configs.collect()) })
 }
 
-/// The resource whose configs a request changes.
+/// Resolves and authorizes the resource whose configs a request changes.
 ///
 /// # Errors
-/// A type whose configs the metadata does not keep, another broker, or something that the client may not
-/// change.
+/// The resource type is unsupported, the resource is another broker, or the client is not authorized.
 pub fn resource_of(
     broker: &Broker,
     context: &RequestContext,
@@ -76,7 +75,7 @@ pub fn resource_of(
     Ok(ConfigResource::new(kind, name))
 }
 
-/// What the rights to configs are given for. `None`: log levels.
+/// Returns the ACL resource that protects these configs. `kind` is `None` for broker loggers.
 pub fn guarding(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
     match kind {
         Some(ConfigResourceType::Topic) => Resource::Topic(name),
@@ -87,8 +86,8 @@ pub fn guarding(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
     }
 }
 
-/// Refuses settings of TLS with which this node's listeners could not go on. It is asked here, as the files
-/// that they name are on this machine, and the active controller may be another.
+/// Rejects TLS configs that this node's listeners cannot use. The check runs here because the files are local and the
+/// active controller may be another node.
 fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError> {
     let resource = &change.resource;
     if resource.kind != ConfigResourceType::Broker || resource.name.is_empty() {
@@ -99,7 +98,7 @@ fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiErro
     if !replaces && !changes.iter().any(|(name, _)| name.contains(".ssl.")) {
         return Ok(());
     }
-    // What is wrong with the settings themselves is said in Kafka's words by who decides.
+    // The controller reports invalid configs, with Kafka's messages.
     let Ok(changed) = broker.config().changed(replaces, changes) else { return Ok(()) };
     blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
         let refused = "Validation of dynamic config update of SSLFactory failed";
@@ -161,7 +160,7 @@ fn whole_values(change: &ConfigChange) -> Vec<(&str, Option<&str>)> {
     }
 }
 
-/// An operation that says the whole value of a config. The others are for lists.
+/// Returns the new value for a set or delete operation, or `None` for a list operation.
 fn single((name, operation): &(Arc<str>, ConfigOperation)) -> Option<(&str, Option<&str>)> {
     match operation {
         ConfigOperation::Set(value) => Some((name, value.as_deref())),
@@ -170,7 +169,7 @@ fn single((name, operation): &(Arc<str>, ConfigOperation)) -> Option<(&str, Opti
     }
 }
 
-/// Has the controller make the changes that are well formed; answers in the order of `changes`.
+/// Submits the valid changes to the controller. Returns the results in the order of `changes`.
 pub async fn alter(
     broker: &Broker,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: replicas move to other brokers, or such a move is taken back.
+//! AlterPartitionReassignments: starts or cancels partition reassignments.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ fn reassignments(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment
     })
 }
 
-/// The results, which are in the order of the request, as it groups them.
+/// Groups the results, which are in request order, by topic.
 fn by_topic(
     topics: &[ReassignableTopic],
     results: Vec<PartitionResult>,

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets: a share group without members is to begin somewhere else in partitions.
+//! AlterShareGroupOffsets: resets the start offsets of an empty share group.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         }));
         responses.push(altered);
     }
-    // Members find it begun there, and do not begin anew.
+    // Mark the partitions as initialized, so that joining members do not initialize them again.
     if !begun.is_empty()
         && let Err(error) = groups.begin_shares(&request.group_id, begun).await
     {

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: users get, change and lose what they log in with.
+//! AlterUserScramCredentials: creates, updates and deletes SCRAM credentials.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     Response { results, ..Response::default() }
 }
 
-/// Takes out of the request the users that it would delete and by which the nodes of this cluster log in at each
-/// other. Without them no two nodes would speak any more, and nobody could undo it.
+/// Removes from the request, and returns, the users whose deletion would remove the credentials that nodes use between
+/// each other. That would disconnect the cluster irrecoverably.
 fn keep_nodes(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
     let (config, image, id) = (broker.config(), broker.image(), broker.node_id());
     let is_alone = image.brokers.iter().all(|other| other.id == id)
@@ -94,8 +94,8 @@ async fn change(
     }
 }
 
-/// The client has hashed the password; its keys are made here, so that it goes no further. One of a
-/// mechanism that does not exist has none, and is refused.
+/// Derives the keys from the client's salted password, so that the password is not forwarded. An unknown mechanism gets
+/// no keys, and the controller rejects it.
 fn credential(upsertion: ScramCredentialUpsertion) -> ScramCredential {
     let ScramCredentialUpsertion { name, mechanism, iterations, salt, salted_password, .. } =
         upsertion;

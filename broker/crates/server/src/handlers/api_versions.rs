@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker serves, derived from the dispatch table.
+//! ApiVersions: lists the APIs and features that this broker supports, based on the dispatch table.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use crate::api::{APIS, Api, Serves};
 use crate::broker::Broker;
 use crate::response::{Fault, Reply};
 
-/// The node id of a client that does not care which node this is.
+/// The node ID in a request that does not expect a particular node.
 const ANY_NODE: i32 = -1;
 
-/// Older clients cannot read a feature that begins with level 0.
+/// Older clients cannot parse a feature whose minimum level is 0.
 const VERSION_FEATURES_FROM_0: i16 = 4;
 
-/// Every API that others than our own nodes may call by this connection, as the wire says it.
+/// Returns the APIs available on this connection, excluding the internal quorum APIs.
 fn api_keys(connection: &ConnectionInfo) -> Vec<ApiVersion> {
     let is_named =
         |api: &&Api| api.serves != Serves::Quorum && api.serves.is_reachable_by(connection);
@@ -35,8 +35,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         context.connection.set_client_software(name, version);
     }
     let image = broker.image();
-    // A client that was led here by an old address learns that this is another cluster or another
-    // node (KIP-1242).
+    // A client with a stale address learns that it has reached another cluster or node (KIP-1242).
     let is_other_cluster = request
         .cluster_id
         .as_deref()
@@ -76,8 +75,11 @@ fn finalized((name, level): (&Arc<str>, i16)) -> FinalizedFeatureKey {
     }
 }
 
-/// The answer to a version that is newer than ours, in version 0, which every client can read:
-/// error 35 and the versions of ApiVersions, so that the client can choose one (KIP-511).
+/// Responds to an unsupported ApiVersions version with `UNSUPPORTED_VERSION` and the supported range, encoded as
+/// version 0 so that every client can read it (KIP-511).
+///
+/// # Errors
+/// The response cannot be encoded.
 pub fn too_new(context: &RequestContext) -> Result<Reply, Fault> {
     let mut response = error(ErrorCode::UnsupportedVersion);
     response.api_keys.extend(crate::api::find(ApiKey::ApiVersions).map(row));

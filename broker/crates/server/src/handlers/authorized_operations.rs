@@ -1,12 +1,11 @@
-//! What a principal may do, as the bit fields of Metadata, DescribeCluster and DescribeGroups
-//! (KIP-430).
+//! The authorized-operations bit fields of Metadata, DescribeCluster and DescribeGroups responses (KIP-430).
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 
 use crate::broker::Broker;
 
-/// Everything that can be done to a resource of each kind: Kafka's `AclEntry.supportedOperations`.
+/// The operations that each resource type supports, as in Kafka's `AclEntry.supportedOperations`.
 const TOPIC: &[Operation] = &[
     Operation::Read,
     Operation::Write,
@@ -34,7 +33,7 @@ const CLUSTER: &[Operation] = &[
     Operation::IdempotentWrite,
 ];
 
-/// What who sends this request may do to a topic, a group or the cluster.
+/// Returns the bit field of operations that the client may perform on a topic, a group or the cluster.
 pub fn of(broker: &Broker, context: &RequestContext, resource: Resource<'_>) -> i32 {
     let operations = match resource {
         Resource::Topic(_) => TOPIC,
@@ -46,7 +45,7 @@ pub fn of(broker: &Broker, context: &RequestContext, resource: Resource<'_>) -> 
     allowed.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
-/// What he may do to the cluster. Who may not see it learns nothing.
+/// Returns the bit field of operations that the client may perform on the cluster, or 0 without Describe permission.
 pub fn of_cluster(broker: &Broker, context: &RequestContext) -> i32 {
     if broker.allows(context, Operation::Describe, Resource::Cluster) {
         of(broker, context, Resource::Cluster)

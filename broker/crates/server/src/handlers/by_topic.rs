@@ -1,11 +1,11 @@
-//! Answers by topic, for requests that may name a topic more than once: Kafka answers it once, with
-//! all its partitions.
+//! Groups the partitions of a response by topic. As in Kafka, a topic that a request lists more than once appears once
+//! in the response.
 
 use std::collections::HashMap;
 
 use protocol_codec::{StrBytes, Uuid};
 
-/// Topics of an answer, in the order in which they were first named.
+/// The topics of a response, in the order of their first appearance in the request.
 #[derive(Debug, Default)]
 pub struct ByTopic<T> {
     topics: Vec<T>,
@@ -13,7 +13,7 @@ pub struct ByTopic<T> {
 }
 
 impl<T> ByTopic<T> {
-    /// The topic of this name and id. The first time it is made by `new`.
+    /// Returns the entry for this topic name and id, creating it with `new` on first use.
     pub fn of(&mut self, name: &StrBytes, id: Uuid, new: impl FnOnce() -> T) -> &mut T {
         let Self { topics, places } = self;
         let place = *places.entry((name.clone(), id)).or_insert_with(|| {
@@ -23,6 +23,7 @@ impl<T> ByTopic<T> {
         &mut topics[place]
     }
 
+    /// Returns the topics in insertion order.
     pub fn into_vec(self) -> Vec<T> {
         self.topics
     }

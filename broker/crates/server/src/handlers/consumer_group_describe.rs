@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups of KIP-848, with who has what and who is to get what.
+//! ConsumerGroupDescribe: describes consumer groups with their current and target assignments (KIP-848).
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a group whose partitions the broker assigns (KIP-848).
+//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group with server-side assignment (KIP-848).
 
 use broker_coordinator::group::order::Viewer;
 use broker_security::context::RequestContext;
@@ -9,7 +9,7 @@ use super::group_heartbeat::{admit, admit_topics, client};
 use crate::broker::Broker;
 use crate::handlers::join_group::random_suffix;
 
-/// First version in which members make their ids themselves.
+/// The first version in which clients generate their own member ids.
 const VERSION_OWN_MEMBER_ID: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {

@@ -1,4 +1,4 @@
-//! CreateAcls: each entry is taken or refused by itself.
+//! CreateAcls: creates ACLs. Each ACL succeeds or fails independently.
 
 use std::sync::Arc;
 
@@ -32,10 +32,10 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     response(checked.into_iter().map(result).collect())
 }
 
-/// Whether there are access control entries here, and this client may change them.
+/// Checks that the client may alter ACLs and that an authorizer is configured.
 ///
 /// # Errors
-/// Kafka's answer if not.
+/// `ClusterAuthorizationFailed` or `SecurityDisabled`.
 pub(super) fn may_change_acls(broker: &Broker, context: &RequestContext) -> Result<(), ApiError> {
     if !broker.allows(context, Operation::Alter, Resource::Cluster) {
         return Err(denied(Resource::Cluster));
@@ -69,7 +69,7 @@ fn acl(creation: &AclCreation) -> Result<AclBinding, ApiError> {
 
 fn response(results: Vec<Result<(), ApiError>>) -> Response {
     let result = |result: Result<(), ApiError>| {
-        // Kafka's message for what went well is there, and empty.
+        // On success Kafka sends an empty message, not null.
         let is_made = result.is_ok();
         let (error_code, error_message) = code_and_message(result);
         let error_message = error_message.or(is_made.then(StrBytes::default));

@@ -1,4 +1,4 @@
-//! CreateDelegationToken: who has logged in gets a secret that others can log in with as him, for a while.
+//! CreateDelegationToken: issues a time-limited token that authenticates its holder as the token's owner (KIP-48).
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{may_ask, no_time};
 use crate::handlers::submit::{submit, unexpected};
 
-/// The version that began to say who has asked for a token.
+/// The first version whose response includes the token requester.
 const NAMES_REQUESTER: i16 = 3;
 
 /// The largest accounted size of one token. It allows about 500 renewers with short names.
@@ -63,7 +63,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
 }
 
-/// The token and its secret.
+/// Creates the token and returns it with its HMAC.
 async fn create(
     broker: &Broker,
     context: &RequestContext,

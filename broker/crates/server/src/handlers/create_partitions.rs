@@ -1,4 +1,4 @@
-//! CreatePartitions: topics get more partitions.
+//! CreatePartitions: adds partitions to existing topics.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit_charged, unexpected};
 
-/// From this version on clients know the error for an exhausted quota (KIP-599).
+/// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const REFUSED_FROM: i16 = 3;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {

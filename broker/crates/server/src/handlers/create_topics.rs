@@ -1,4 +1,4 @@
-//! CreateTopics: checks what only this request can get wrong, and has the controller decide the rest.
+//! CreateTopics: authorizes the request and rejects duplicate names. The controller does all other validation.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{submit_charged, unexpected};
 
-/// From this version on clients know the error for an exhausted quota (KIP-599).
+/// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const REFUSED_FROM: i16 = 6;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     create(broker, context, REFUSED_FROM, request).await
 }
 
-/// Creates topics for the client. From version `refused_from` of the client's request, an exhausted mutation quota
-/// rejects them. Before that version they are created, and the caller must throttle the client.
+/// Creates topics for the client. From request version `strict_quota_version` on, an exhausted mutation quota rejects
+/// them. With earlier versions they are created, and the caller must throttle the client.
 pub(super) async fn create(
     broker: &Broker,
     context: &RequestContext,
@@ -38,7 +38,7 @@ pub(super) async fn create(
     let may_create_all = broker.shows(context, Operation::Create, Resource::Cluster);
     let may_create = |topic: &CreatableTopic| {
         let resource = Resource::Topic(&topic.name);
-        // Nobody creates that one, and everybody is told why.
+        // The controller always rejects this name, with the reason, so it needs no authorization.
         *topic.name == *CLUSTER_METADATA_TOPIC
             || may_create_all
             || broker.allows(context, Operation::Create, resource)
@@ -72,7 +72,7 @@ pub(super) async fn create(
     Response { topics, throttle_time_ms }
 }
 
-/// The topics that are named once, and the names that are not.
+/// Splits the topics into those listed once and the names listed more than once.
 fn split_repeated(topics: Vec<CreatableTopic>) -> (Vec<CreatableTopic>, Vec<StrBytes>) {
     let mut counts: HashMap<StrBytes, usize> = HashMap::new();
     for topic in &topics {
@@ -126,7 +126,7 @@ fn answer(config: &BrokerConfig, result: CreateTopicResult) -> CreatableTopicRes
     }
 }
 
-/// The client may create the topic, and not see what came of its configs.
+/// Removes the configs from the result, for a client that has Create but not DescribeConfigs permission.
 fn hide_configs(topic: &mut CreatableTopicResult) {
     topic.topic_config_error_code = Resource::Topic(&topic.name).denied().into();
     topic.num_partitions = -1;
@@ -144,8 +144,7 @@ fn failure(name: StrBytes, error: ApiError) -> CreatableTopicResult {
     }
 }
 
-/// All configs of the new topic, so that a client need not ask for them (KIP-525); what was given
-/// with it as it was written, such as `TRUE`.
+/// Returns all configs of the new topic (KIP-525). Overrides keep the client's spelling, such as `TRUE`.
 fn configs(config: &BrokerConfig, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
     let overrides: BTreeMap<&str, &str> =
         created.configs.iter().map(|(name, value)| (&**name, &**value)).collect();

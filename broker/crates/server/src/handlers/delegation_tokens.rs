@@ -1,4 +1,4 @@
-//! What the four requests about delegation tokens have in common: who may send them, and how a token is changed.
+//! Code shared by the four delegation token APIs: which connections may use them, and renewing or expiring a token.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use protocol_codec::ErrorCode;
 use super::submit::{submit, unexpected};
 use crate::broker::Broker;
 
-/// Whether who sends requests by this connection may ask for tokens, or about them: he must have shown who he is,
-/// and not by a token, or one that was stolen would never end.
+/// Returns whether this connection may send delegation token requests. The client must be authenticated, and not with a
+/// token: otherwise a stolen token could be extended forever.
 pub(super) fn may_ask(connection: &ConnectionInfo) -> bool {
     match connection.protocol {
         SecurityProtocol::Plaintext => false,
@@ -26,8 +26,8 @@ pub(super) fn may_ask(connection: &ConnectionInfo) -> bool {
     }
 }
 
-/// What a refusal has where a time would be: Kafka's brokers and controllers, which find different faults, say it
-/// differently.
+/// Returns the timestamp for an error response. Kafka uses -1 for errors that its broker detects and 0 for errors that
+/// its controller detects.
 pub(super) fn no_time(refusal: ErrorCode) -> i64 {
     let is_brokers = [
         ErrorCode::DelegationTokenRequestNotAllowed,
@@ -38,10 +38,10 @@ pub(super) fn no_time(refusal: ErrorCode) -> i64 {
     if is_brokers { -1 } else { 0 }
 }
 
-/// Changes the token that a request shows the secret of; says when it expires then.
+/// Renews or expires the token with the given HMAC. Returns its new expiry timestamp.
 ///
 /// # Errors
-/// Kafka's code.
+/// The connection may not use token APIs, tokens are disabled, the token is unknown, or the controller rejects it.
 pub(super) async fn change(
     broker: &Broker,
     context: &RequestContext,

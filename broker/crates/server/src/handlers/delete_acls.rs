@@ -1,4 +1,4 @@
-//! DeleteAcls: what each filter finds is gone.
+//! DeleteAcls: deletes the ACLs that match each filter.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members go, with their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use std::collections::HashSet;
 
@@ -36,8 +36,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { results, ..Default::default() }
 }
 
-/// What share coordinators know of a group goes before the group does: who comes back under its name would be refused
-/// as an older one. Of a group of another kind, or with members, nothing goes.
+/// Deletes a share group's state from the share coordinators. This must happen before the group is deleted, or a new
+/// group with the same id would be fenced by the old state epoch. Does nothing for other or non-empty groups.
 async fn forget_shares(broker: &Broker, group_id: &StrBytes) -> Result<(), ErrorCode> {
     let Ok((_, states)) = broker.groups().share_states(group_id, true).await else { return Ok(()) };
     for topic_id in states.topics() {

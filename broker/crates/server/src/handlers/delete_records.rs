@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the start of partitions up; what lies before it is gone (KIP-107).
+//! DeleteRecords: advances the log start offset of partitions (KIP-107).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::handlers::by_topic::ByTopic;
 use crate::replication::Partition;
 use crate::replication::deletion::{Deletion, until_followed};
 
-/// Stands for the high watermark: everything that consumers can read goes.
+/// The offset that means "delete up to the high watermark".
 const TO_THE_END: i64 = -1;
 
-/// What an answer says where nothing was deleted.
+/// The low watermark in the response for a partition that failed.
 const NO_LOW_WATERMARK: i64 = -1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    // Of a partition that is named twice the last offset counts, as in Kafka.
+    // As in Kafka, the last offset wins if a partition is listed twice.
     let mut offsets: HashMap<(&str, i32), i64> = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -48,7 +48,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             }
         }
     }
-    // The new starts are durable before they are answered.
+    // The new log start offsets must be durable before the response is sent.
     broker.log_manager().checkpoint_log_start_offsets();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deletions = results.iter().filter_map(|(_, _, deleted)| deleted.as_ref().ok());

@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: a share group without members has no more to do with topics.
+//! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use broker_coordinator::group::share::group::States;
 use broker_security::context::RequestContext;

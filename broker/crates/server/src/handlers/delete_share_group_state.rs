@@ -1,4 +1,4 @@
-//! DeleteShareGroupState: a share group has no more to do with partitions.
+//! DeleteShareGroupState: deletes a share group's state for the given partitions (KIP-932).
 
 use broker_coordinator::share::coordinator::event::Question;
 use broker_coordinator::share::coordinator::stamp::Stamp;

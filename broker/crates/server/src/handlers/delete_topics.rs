@@ -1,4 +1,4 @@
-//! DeleteTopics, by name and from version 6 on by id.
+//! DeleteTopics: deletes topics by name or, from version 6, by id.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit_charged, unexpected};
 
-/// From this version on clients know the error for an exhausted quota (KIP-599).
+/// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const REFUSED_FROM: i16 = 5;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -35,8 +35,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { throttle_time_ms, ..response(results) }
 }
 
-/// The topics that the client may delete, and the answers for the others. Whether these are there, and
-/// which name belongs to an id, is said only to who may describe them.
+/// Returns the topics that the client may delete, and error results for the rest. Only a client with Describe
+/// permission learns whether a topic exists or which name belongs to an id.
 fn split_by_rights(
     broker: &Broker,
     context: &RequestContext,
@@ -45,7 +45,7 @@ fn split_by_rights(
     if broker.shows(context, Operation::Delete, Resource::Cluster) {
         return (topics, Vec::new());
     }
-    // What is not known here yet by its id has no name to ask the authorizer for.
+    // A topic id that is not in the local metadata yet has no name to authorize.
     let image = broker.image();
     let (mut allowed, mut refused) = (Vec::with_capacity(topics.len()), Vec::new());
     for topic in topics {

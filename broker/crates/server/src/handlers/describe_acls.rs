@@ -1,4 +1,4 @@
-//! DescribeAcls: the access control entries that a filter finds, by the resources that they speak of.
+//! DescribeAcls: returns the ACLs that match a filter, grouped by resource.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -19,12 +19,12 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// What an entity must have for one type.
+/// The condition on the entity name for one entity type.
 #[derive(Debug)]
 enum Match {
-    /// This name; `None` is the default entity.
+    /// Matches this name. `None` is the default entity.
     Is(Option<StrBytes>),
-    /// Any, the default too.
+    /// Matches any name, including the default entity.
     Any,
 }
 

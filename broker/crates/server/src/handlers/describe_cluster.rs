@@ -1,5 +1,5 @@
-//! DescribeCluster: the brokers or, asked by the listener of the controllers, these; who of them is the
-//! active one; the cluster's id.
+//! DescribeCluster: returns the cluster id, the controller id and the brokers (on a controller listener, the
+//! controllers).
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             (controllers(broker, &image), broker.controller().leader().unwrap_or(-1))
         }
     };
-    // The smallest number says that they were not asked for.
+    // `i32::MIN` means that authorized operations were not requested.
     let cluster_authorized_operations = if request.include_cluster_authorized_operations {
         authorized_operations::of_cluster(broker, context)
     } else {
@@ -52,7 +52,7 @@ fn endpoint_type(kind: ListenerKind) -> i8 {
     }
 }
 
-/// Each listener knows one kind.
+/// Returns an error response if the requested endpoint type is not the listener's.
 fn refusal(kind: ListenerKind, asked: i8) -> Option<Response> {
     let here = endpoint_type(kind);
     let name =
@@ -97,7 +97,7 @@ fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClust
     })
 }
 
-/// Where each member of the quorum says that it is.
+/// Returns the advertised address of each quorum member.
 fn controllers(broker: &Broker, image: &MetadataImage) -> Vec<DescribeClusterBroker> {
     let members: BTreeSet<i32> = image.voters.members().map(|member| member.node_id).collect();
     let described = members.into_iter().filter_map(|node_id| {

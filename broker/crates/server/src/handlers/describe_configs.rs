@@ -1,4 +1,4 @@
-//! DescribeConfigs: the configs of topics, brokers, groups and the like, with where each comes from.
+//! DescribeConfigs: returns the configs of topics, brokers, groups and other resources, with the source of each.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -30,7 +30,7 @@ fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) ->
     let mut results = Vec::with_capacity(named.len());
     for resource in &request.resources {
         let Some(keys) = named.remove(&key(resource)) else { continue };
-        // Of topics and brokers there are only so many; every other name has configs.
+        // The number of topics and brokers is bounded. For other resource types, any name yields configs.
         let kind = ConfigResourceType::from_code(resource.resource_type);
         let is_bounded =
             matches!(kind, Some(ConfigResourceType::Topic | ConfigResourceType::Broker));
@@ -56,19 +56,19 @@ fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) ->
     Response { results, ..Default::default() }
 }
 
-/// About what one config takes while the answer is made. Any name of a group has dozens of them.
+/// The approximate memory that one config takes while the response is built. Every group name yields dozens.
 const CONFIG_BYTES: usize = 512;
 
 const TOO_MUCH: &str = "The response would be too large. Request fewer resources at a time.";
 
-/// The configs that are asked for; `None`: all.
+/// The requested config keys. `None` means all.
 type Keys<'a> = Option<HashSet<&'a str>>;
 
 fn key(resource: &DescribeConfigsResource) -> (i8, &str) {
     (resource.resource_type, &resource.resource_name)
 }
 
-/// Each resource once, with all that is asked of it.
+/// Deduplicates the resources and merges their requested keys.
 fn named(resources: &[DescribeConfigsResource]) -> HashMap<(i8, &str), Keys<'_>> {
     let mut named: HashMap<_, Keys<'_>> = HashMap::with_capacity(resources.len());
     for resource in resources {
@@ -123,10 +123,10 @@ fn entries(
     }
 }
 
-/// The resource type of log levels, which the metadata does not keep.
+/// The resource type for log levels, which are not stored in the cluster metadata.
 pub const BROKER_LOGGER: i8 = 8;
 
-/// Kafka's general sentence for INVALID_REQUEST.
+/// Kafka's default message for `INVALID_REQUEST`.
 const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being malformed by the \
      client library or the message was sent to an incompatible broker. See the broker logs for more \
      details.";
@@ -149,7 +149,7 @@ fn must_be_named(name: &str, what: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Other brokers are asked themselves; `or` is what else the name might be, as Kafka puts it.
+/// Checks that `name` is this broker's id. `alternative` completes Kafka's error message.
 fn must_be_this_broker(name: &str, node_id: i32, or: &str) -> Result<(), ApiError> {
     let text = match name.parse::<i32>() {
         Ok(id) if id == node_id => return Ok(()),

@@ -1,4 +1,4 @@
-//! DescribeDelegationToken: the tokens that somebody owns, has asked for or may renew, and others' if he may see them.
+//! DescribeDelegationToken: returns the tokens that the client owns, requested, may renew or is authorized to see.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::delegation_tokens::may_ask;
 
-/// The version that began to say who has asked for a token.
+/// The first version whose response includes the token requester.
 const NAMES_REQUESTER: i16 = 3;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -53,7 +53,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { tokens, ..Response::default() }
 }
 
-/// Whether somebody owns it, has asked for it or may renew it.
+/// Returns whether `principal` is the token's owner, its requester or one of its renewers.
 fn concerns(token: &DelegationToken, principal: &str) -> bool {
     let mut known = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
     known.any(|one| **one == *principal)
@@ -86,7 +86,7 @@ fn described(
     }
 }
 
-/// Type and name of a principal.
+/// Splits a principal into its type and name.
 fn parts(principal: &str) -> (StrBytes, StrBytes) {
     let Principal { kind, name } = Principal::parse_or_user(principal);
     (StrBytes::from(&*kind), StrBytes::from(&*name))

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: which logs lie in which directory, how large they are, and how much room is left.
+//! DescribeLogDirs: returns the logs in each log directory, their sizes and the free space.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -56,7 +56,7 @@ fn partition(log: &LogDescription) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: log.partition.partition,
         partition_size: i64::try_from(log.size).unwrap_or(i64::MAX),
-        // A leader's log is where it should be.
+        // Always reported as 0, which is the lag of a leader's log.
         offset_lag: 0,
         is_future_key: false,
     }

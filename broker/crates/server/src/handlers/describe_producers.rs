@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that a replica of a partition remembers (KIP-664).
+//! DescribeProducers: returns the active producers of a partition replica (KIP-664).
 //!
 //! Followers respond too, so that `kafka-transactions.sh describe-producers --broker-id` can compare replicas.
 
@@ -23,7 +23,7 @@ use crate::replication::replica_manager::Topics;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let (image, replicas) = (broker.image(), broker.replicas().topics());
-    // A few bytes ask for thousands of producers: each partition is described once.
+    // A small request can return thousands of producers, so each partition is described only once.
     let mut told = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for TopicRequest { name, partition_indexes } in &request.topics {
@@ -41,7 +41,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { topics, ..Default::default() }
 }
 
-/// What is wrong with a whole topic.
+/// Returns the error that applies to the whole topic, if any.
 fn refusal(broker: &Broker, context: &RequestContext, topic: &str) -> Option<ApiError> {
     if let Some(reason) = topic_name::invalid_reason(topic) {
         return Some(ApiError::new(ErrorCode::InvalidTopicException, reason));

@@ -1,4 +1,4 @@
-//! DescribeQuorum: who leads the metadata quorum and how far each voter is.
+//! DescribeQuorum: returns the leader of the metadata quorum and the replication progress of each member.
 
 use broker_common::address::Address;
 use broker_security::context::RequestContext;
@@ -12,11 +12,11 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::error_mapping::NOT_HOSTED;
 
-/// The one topic and partition that the quorum replicates.
+/// The only topic and partition that the quorum replicates.
 const TOPIC: &str = "__cluster_metadata";
 const PARTITION: i32 = 0;
 
-/// The first version that tells the directories of the members apart, and says where they are.
+/// The first version whose response includes directory ids and node endpoints.
 const DIRECTORIES_SINCE: i16 = 2;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -70,7 +70,7 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
             replica_directory_id: member.directory_id,
             log_end_offset,
             last_fetch_timestamp: seen,
-            // When one that lags had everything is not kept.
+            // The time at which a lagging member was last caught up is not tracked.
             last_caught_up_timestamp: if log_end_offset >= status.high_watermark {
                 seen
             } else {
@@ -89,8 +89,8 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
     }
 }
 
-/// Where the voters can be reached: by their listeners for the quorum. One that has none is alone, and is
-/// reached by the listener the question came by.
+/// Returns the controller listener endpoints of the voters. A voter without one is a single node, and is reported with
+/// the listener on which the request arrived.
 fn nodes(broker: &Broker, status: &QuorumStatus, listener: &str) -> Vec<Node> {
     let (image, config) = (broker.image(), broker.config());
     let quorum_listener = config.listeners.controller.first().map(|endpoint| &*endpoint.name);

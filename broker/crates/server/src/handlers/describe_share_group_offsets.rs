@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: where share groups are in partitions, and how many records they have before them.
+//! DescribeShareGroupOffsets: returns the start offset and lag of share groups for each partition.
 
 use broker_coordinator::group::share::states::StatesError;
 use broker_coordinator::share::key::ShareKey;
@@ -95,7 +95,7 @@ async fn initialized_topics(
 async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Partition {
     let summary = match persister::summarize(broker.share_context(), key).await {
         Ok(summary) => summary,
-        // Where there is no such partition, the group has not begun either.
+        // A partition that does not exist is reported like one that the group has not initialized.
         Err(refusal) if refusal.error == ErrorCode::UnknownTopicOrPartition => {
             return Partition {
                 partition_index: key.partition,
@@ -106,7 +106,7 @@ async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Part
         }
         Err(refusal) => return refused(key.partition, refusal.error),
     };
-    // Without a start nobody knows what the group will read.
+    // The lag is unknown until the group has a start offset.
     let end = match summary.start_offset {
         NO_OFFSET => None,
         _ => log_end(broker.share_context(), topic, key.partition).await,

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: partitions in pages, with a cursor to the next one (KIP-966).
+//! DescribeTopicPartitions: returns partition metadata in pages, with a cursor for the next page (KIP-966).
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -33,7 +33,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let (named, denied): (Vec<_>, Vec<_>) =
         names(&image, &request).into_iter().partition(may_be_named);
     for name in named {
-        // Of all there are only those are looked at that have room on the page.
+        // When all topics are listed, authorize lazily: only those that fit on this page.
         if wants_all && !broker.shows(context, Operation::Describe, Resource::Topic(&name)) {
             continue;
         }
@@ -65,7 +65,7 @@ fn has_valid_cursor(request: &Request) -> bool {
     })
 }
 
-/// The topics to describe in the order of their names, from the cursor on; all if none is named.
+/// Returns the topics to describe, sorted by name and starting at the cursor. An empty topic list means all topics.
 fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
     let mut names: Vec<StrBytes> = if request.topics.is_empty() {
         image.topics.iter().map(|topic| StrBytes::from(&*topic.name)).collect()
@@ -80,7 +80,7 @@ fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
     names
 }
 
-/// Nothing is said of the topic, not even that it is there.
+/// Returns the authorization error for a topic, without revealing whether the topic exists.
 fn refused(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
     let code = Resource::Topic(&name).denied();
     failed(name, code)
@@ -94,7 +94,7 @@ fn failed(name: StrBytes, code: ErrorCode) -> DescribeTopicPartitionsResponseTop
     }
 }
 
-/// What this broker knows about a partition in addition to the metadata image.
+/// This broker's local state for a partition, in addition to the metadata image.
 #[derive(Clone, Copy)]
 struct LocalState {
     node_id: i32,
@@ -104,9 +104,9 @@ struct LocalState {
     is_leader_stale: bool,
 }
 
-/// An answer while it is filled.
+/// A response page under construction.
 struct Page {
-    /// Partitions that still have room.
+    /// The number of partitions that still fit.
     left: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,

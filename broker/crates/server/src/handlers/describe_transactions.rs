@@ -1,4 +1,4 @@
-//! DescribeTransactions: state and partitions of transactional ids (KIP-664).
+//! DescribeTransactions: returns the state and partitions of transactional ids (KIP-664).
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use protocol_codec::messages::describe_transactions::{Request, Response, Transac
 use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    // A few bytes ask for thousands of partitions: each id is described once.
+    // A small request can return thousands of partitions, so each id is described only once.
     let mut named = HashSet::new();
     let mut ids = request.transactional_ids;
     ids.retain(|id| named.insert(id.clone()));

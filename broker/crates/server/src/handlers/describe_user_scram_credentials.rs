@@ -1,5 +1,5 @@
-//! DescribeUserScramCredentials: which mechanisms a user can log in with, and how often his password is
-//! hashed. Nothing that is made of the password leaves the cluster.
+//! DescribeUserScramCredentials: returns each user's SCRAM mechanisms and iteration counts (KIP-554). Nothing derived
+//! from the password is returned.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let users = request.users.unwrap_or_default();
     if !broker.allows(context, Operation::Describe, Resource::Cluster) {
         let error_code = Resource::Cluster.denied().into();
-        // Kafka does not say of whom each of them speaks.
+        // As in Kafka, these results do not include the user names.
         let denied = DescribeUserScramCredentialsResult { error_code, ..Default::default() };
         let results = vec![denied; users.len()];
         return Response { error_code, results, ..Response::default() };
@@ -52,7 +52,7 @@ fn all(scram: &ScramImage) -> Vec<DescribeUserScramCredentialsResult> {
     results
 }
 
-/// What is known of a user whom the request names so many times.
+/// Describes a user that the request lists `times` times.
 fn named(scram: &ScramImage, user: StrBytes, times: usize) -> DescribeUserScramCredentialsResult {
     let refused = |code: ErrorCode, why: &str| DescribeUserScramCredentialsResult {
         error_code: code.into(),

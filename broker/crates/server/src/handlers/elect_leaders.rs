@@ -1,4 +1,4 @@
-//! ElectLeaders: leaders change because an operator asks for it.
+//! ElectLeaders: triggers preferred or unclean leader elections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-/// The first version whose answer has an error of its own.
+/// The first version whose response has a top-level error code.
 const ERROR_CODE_SINCE: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -64,7 +64,7 @@ fn named(topic: &TopicPartitions) -> impl Iterator<Item = PartitionRef> {
     topic.partitions.iter().map(partition)
 }
 
-/// The results, which are in the order of the request, as it groups them.
+/// Groups the results, which are in request order, by the topics of the request.
 fn as_asked(
     topics: &[TopicPartitions],
     results: Vec<PartitionResult>,
@@ -77,7 +77,7 @@ fn as_asked(
     topics.iter().map(answer).collect()
 }
 
-/// As in Kafka, topics that needed no election are named too.
+/// Groups the results by topic. As in Kafka, topics that needed no election are listed too.
 fn of_all_topics(
     image: &MetadataImage,
     results: Vec<PartitionResult>,
@@ -99,7 +99,7 @@ fn partition_answer(PartitionResult { partition, result }: PartitionResult) -> P
     PartitionAnswer { partition_id: partition.partition_id, error_code, error_message }
 }
 
-/// The same error for every partition, since the first version has no other place for it.
+/// Repeats the error for every partition, because version 0 has no top-level error code.
 fn failed(context: &RequestContext, topics: &[TopicPartitions], error: &ApiError) -> Response {
     let refused = |partition| PartitionResult { partition, result: Err(error.clone()) };
     let results = topics.iter().flat_map(named).map(refused).collect();

@@ -1,4 +1,4 @@
-//! EndTxn: a producer commits or aborts its transaction. Answered when all partitions know.
+//! EndTxn: commits or aborts a transaction. The response is sent once all partitions have the marker.
 
 use broker_coordinator::transaction::api::Begun;
 use broker_coordinator::transaction::event::End;
@@ -12,10 +12,10 @@ use storage::TransactionVersion;
 use super::init_producer_id::{known_to, new_id};
 use crate::broker::Broker;
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 2;
 
-/// First version whose clients go on with another epoch after each transaction.
+/// The first version in which the producer epoch is bumped after each transaction (KIP-890).
 const VERSION_EPOCH_PER_TRANSACTION: i16 = 5;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {

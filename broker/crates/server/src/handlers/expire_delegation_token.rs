@@ -1,4 +1,4 @@
-//! ExpireDelegationToken: a token ends sooner, or now.
+//! ExpireDelegationToken: shortens a token's lifetime or expires it immediately.
 
 use broker_security::context::RequestContext;
 use controller::ApiError;

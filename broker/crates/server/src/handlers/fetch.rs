@@ -1,15 +1,15 @@
-//! Fetch: reads from the leaders of partitions, waiting for data if there is little.
+//! Fetch: reads records from partitions, and waits for more if there are too few.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `fetch/session.rs` | from a request to the partitions that it means (KIP-227) |
-//! | `fetch/reader.rs` | a consumer, or a broker that follows |
-//! | `fetch/nearest.rs` | the replica in a consumer's own rack (KIP-392) |
-//! | `fetch/read.rs` | one look at all partitions |
-//! | `fetch/response.rs` | what of it the client is told |
+//! | `fetch/session.rs` | resolves a request and its fetch session to partitions (KIP-227) |
+//! | `fetch/reader.rs` | distinguishes consumers from followers |
+//! | `fetch/replica_selector.rs` | selects a replica in the consumer's rack (KIP-392) |
+//! | `fetch/read.rs` | one read pass over all partitions |
+//! | `fetch/response.rs` | builds the response |
 //!
-//! A fetch that finds too little registers with its partitions and looks again whenever one of
-//! them has more, until `min_bytes` are there or `max_wait_ms` is over. One timer a request.
+//! A delayed fetch registers with its partitions and reads again whenever one of them has new data, until `min_bytes`
+//! are available or `max_wait_ms` expires. Each request uses one timer.
 
 mod nearest;
 pub(crate) mod read;
@@ -38,10 +38,10 @@ use reader::Reader;
 use response::LeaderHints;
 use session::{Kind, Opened};
 
-/// A look at more partitions is long, however short the request of its session.
+/// Reading more partitions than this counts as blocking work, however small the incremental request is.
 const PARTITIONS_INLINE_MAX: usize = 500;
 
-/// The response, and the regions of files that its records are.
+/// A Fetch response and the file regions that hold its records.
 #[derive(Debug, Default)]
 pub struct FetchAnswer {
     response: Response,
@@ -109,7 +109,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     FetchAnswer { is_for_broker, ..answer }
 }
 
-/// Where a consumer gets nothing but for a transaction that is open, somebody has to know of it.
+/// Reports consumers that get no records because an open transaction blocks them.
 fn tell_who_is_waited_for(
     broker: &Broker,
     context: &RequestContext,
@@ -123,8 +123,8 @@ fn tell_who_is_waited_for(
     holding::readers::tell(broker.transaction_context(), context.client_id.as_ref(), stopped);
 }
 
-/// The answer to a consumer that has used up its quota: nothing, and when to ask again. Its session stays as it
-/// was, so that nothing of what was read now is taken for known.
+/// Returns an empty response with a throttle time if the consumer has exceeded its quota. The session is left
+/// unchanged, so that the discarded read is not cached as sent.
 fn withhold(
     broker: &Broker,
     context: &RequestContext,
@@ -167,7 +167,7 @@ async fn read_until_enough(
     if enough || max_wait.is_zero() || session.is_empty() {
         return reads;
     }
-    // What was read keeps files open; it is read again.
+    // Reads keep files open, so drop them while waiting.
     drop(reads);
     let waiter = Arc::new(Notify::new());
     let is_follower = matches!(limits.reader, Reader::Follower(_));
@@ -177,13 +177,13 @@ async fn read_until_enough(
     let began_in = session.generation;
     let mut registered_in = None;
     loop {
-        // New partitions may have come since; registering comes before looking.
+        // The set of partitions may have changed. Register before reading, so that no wakeup is missed.
         if registered_in != session.generation {
             register(session, &waiter);
             registered_in = session.generation;
         }
         let (reads, enough) = look(session);
-        // A follower may have more to fetch by now.
+        // After a metadata change, a follower may have more partitions to fetch.
         if enough || is_follower && session.generation != began_in {
             return reads;
         }
@@ -203,7 +203,7 @@ fn register(session: &FetchSession, waiter: &Arc<Notify>) {
     }
 }
 
-/// Counts what was read, by topic.
+/// Records the per-topic fetch metrics.
 fn count(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
     let metrics = broker.metrics();
     for (entry, read) in session.entries().zip(reads) {

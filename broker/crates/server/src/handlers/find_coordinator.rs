@@ -1,8 +1,8 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id.
+//! FindCoordinator: returns the broker that coordinates a group, a transactional id or a share partition.
 //!
-//! It is the leader of its partition of `__consumer_offsets` or `__transaction_state`. The first to ask
-//! has the topic created, and is told COORDINATOR_NOT_AVAILABLE until it is there: clients ask again.
-//! Brokers ask also who keeps the state of a share group's partition.
+//! The coordinator is the leader of the key's partition in `__consumer_offsets`, `__transaction_state` or
+//! `__share_group_state`. The first request triggers creation of the topic. Until it exists, clients get
+//! `COORDINATOR_NOT_AVAILABLE` and retry.
 
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
@@ -20,17 +20,17 @@ use crate::broker::{Broker, NodeAddress, endpoint};
 use crate::isolation;
 use crate::response::MaybeLast;
 
-/// First version that asks for several keys at once.
+/// The first version with multiple keys per request.
 const VERSION_KEYS: i16 = 4;
 
-/// First version that asks for coordinators of share groups.
+/// The first version that supports share coordinators.
 const VERSION_SHARE: i16 = 6;
 
-/// Kafka knows these types, and explains no error about them since version 4.
+/// The key types that Kafka knows. From version 4, errors for these have no message.
 const KEY_TYPES_WITHOUT_WORDS: [i8; 3] =
     [coordinated::GROUP, coordinated::TRANSACTION, coordinated::SHARE];
 
-/// A broker, as a client reaches it.
+/// A broker's id and its advertised address.
 type Node = (i32, NodeAddress);
 
 pub async fn handle(
@@ -124,7 +124,7 @@ fn find(
     node.ok_or(ErrorCode::CoordinatorNotAvailable)
 }
 
-/// Kafka's words, which old versions carry even when all is well.
+/// Returns Kafka's message for `error`. Old versions include one even on success.
 fn message(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::None => "NONE",

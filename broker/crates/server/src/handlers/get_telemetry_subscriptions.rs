@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions: which metrics a client shall push, and how often (KIP-714).
+//! GetTelemetrySubscriptions: returns which metrics a client should push, and how often (KIP-714).
 
 use broker_security::context::RequestContext;
 use protocol_codec::messages::get_telemetry_subscriptions::{Request, Response};
@@ -7,7 +7,7 @@ use protocol_codec::records::Compression;
 use crate::broker::Broker;
 use crate::telemetry::{Client, subscription};
 
-/// What may be pushed, the best first.
+/// The accepted compression types, in order of preference.
 const ACCEPTED: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
@@ -29,7 +29,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         push_interval_ms: subscription.interval_ms,
         telemetry_max_bytes: i32::try_from(broker.config().observe.telemetry_max_bytes)
             .unwrap_or(i32::MAX),
-        // Whoever scrapes wants totals.
+        // Prometheus expects cumulative values.
         delta_temporality: false,
         requested_metrics: subscription.metrics,
         ..Default::default()

@@ -1,4 +1,4 @@
-//! What the APIs have in common that describe groups: who sees which, and what he may do to them.
+//! Authorization shared by the APIs that describe groups.
 
 use std::collections::HashSet;
 
@@ -10,12 +10,11 @@ use protocol_codec::{ApiKey, ErrorCode, StrBytes};
 use super::authorized_operations;
 use crate::broker::Broker;
 
-/// What Kafka says of consumer groups and share groups of whose topics some are hidden.
+/// Kafka's error message for a consumer or share group with a topic that the client may not describe.
 pub(super) const HIDDEN: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
-/// The groups that `ask` describes, those first that who asks may not see. `operations`: whether he wants to know what
-/// he may do.
+/// Describes the authorized groups with `query`. Errors for unauthorized groups come first in the result.
 pub(super) async fn describe<D: Described, A: Future<Output = Vec<D>>>(
     broker: &Broker,
     context: &RequestContext,
@@ -23,7 +22,7 @@ pub(super) async fn describe<D: Described, A: Future<Output = Vec<D>>>(
     operations: bool,
     ask: impl FnOnce(Vec<StrBytes>) -> A,
 ) -> Vec<D> {
-    // A few bytes ask for thousands of members: each group is described once.
+    // A small request can return thousands of members, so each group is described only once.
     let mut named = HashSet::new();
     group_ids.retain(|group_id| named.insert(group_id.clone()));
     let sees = |id: &StrBytes| broker.allows(context, Operation::Describe, Resource::Group(id));
@@ -51,7 +50,7 @@ pub(super) fn unsupported<D: Described>(group_ids: Vec<StrBytes>) -> Vec<D> {
     group_ids.into_iter().map(|id| D::refused(id, ErrorCode::UnsupportedVersion)).collect()
 }
 
-/// Kafka's way: who may not see a topic of a group does not see the group's members. `message` says so.
+/// As in Kafka, replaces a group with an error and `message` if the client may not describe one of its topics.
 pub(super) fn hide_topics<D: Described>(
     broker: &Broker,
     context: &RequestContext,

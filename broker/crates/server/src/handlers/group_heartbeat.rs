@@ -1,4 +1,4 @@
-//! What the heartbeats of the newer group protocols have in common: who may send one.
+//! Feature and authorization checks shared by the heartbeats of KIP-848 style groups.
 
 use broker_coordinator::group::event::Client;
 use broker_security::context::RequestContext;
@@ -19,7 +19,7 @@ pub(super) fn is_enabled(broker: &Broker, feature: &str) -> bool {
     is_configured && broker.image().features.level(feature) > 0
 }
 
-/// Whether the protocol is there, by its feature, and who asks may be in the group.
+/// Checks that the group protocol is enabled and that the client has Read permission on the group.
 pub(super) fn admit(
     broker: &Broker,
     context: &RequestContext,
@@ -34,7 +34,7 @@ pub(super) fn admit(
     }
 }
 
-/// Whether he sees all topics that he names.
+/// Checks that the client has Describe permission on all `topics`.
 pub(super) fn admit_topics<'a>(
     broker: &Broker,
     context: &RequestContext,
@@ -45,7 +45,7 @@ pub(super) fn admit_topics<'a>(
     denied.map_or(Ok(()), |topic| Err(Resource::Topic(topic).denied()))
 }
 
-/// The member's client.
+/// Returns the client id and host of the member.
 pub(super) fn client(context: &RequestContext) -> Client {
     Client { id: context.client_id(), host: context.connection.client_host() }
 }

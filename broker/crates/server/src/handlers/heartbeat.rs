@@ -1,4 +1,4 @@
-//! Heartbeat: a member lives, and learns whether it has to join again.
+//! Heartbeat: keeps a classic group member alive and notifies it of a rebalance.
 
 use broker_security::context::RequestContext;
 use protocol_codec::messages::heartbeat::{Request, Response};

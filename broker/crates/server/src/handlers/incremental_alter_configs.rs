@@ -1,5 +1,4 @@
-//! IncrementalAlterConfigs: single configs are set, deleted, appended to or subtracted from
-//! (KIP-339).
+//! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from individual configs (KIP-339).
 
 use std::sync::Arc;
 
@@ -41,7 +40,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { responses, ..Default::default() }
 }
 
-/// Log levels belong to this process; the metadata does not keep them.
+/// Log levels are local to this process and are not stored in the cluster metadata.
 fn is_logger(resource: &AlterConfigsResource) -> bool {
     resource.resource_type == BROKER_LOGGER
 }

@@ -1,5 +1,4 @@
-//! InitProducerId: an id for an idempotent producer; for a transactional one also an epoch that fences
-//! its predecessors.
+//! InitProducerId: returns a producer id. A transactional producer also gets an epoch that fences its predecessors.
 
 use broker_coordinator::transaction::api::Begun;
 use broker_coordinator::transaction::event::Init;
@@ -13,14 +12,14 @@ use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::producer_ids::NoProducerId;
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 4;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let begun = if let Some(error) = denied(broker, context, request.transactional_id.as_deref()) {
         Err(error)
     } else if (request.producer_id < 0) != (request.producer_epoch < 0) {
-        // An id without its epoch or the reverse (KIP-360).
+        // The id and the epoch must both be set or both be absent (KIP-360).
         Err(ErrorCode::InvalidRequest)
     } else if request.transactional_id.is_some() {
         begin(broker, context, &request).await
@@ -35,7 +34,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     Response { error_code: error.into(), producer_id, producer_epoch, ..Default::default() }
 }
 
-/// Whoever may write to any one topic may do so with idempotence (KIP-679).
+/// Returns the authorization error, if any. Write permission on any topic allows idempotent writes (KIP-679).
 fn denied(
     broker: &Broker,
     context: &RequestContext,
@@ -47,7 +46,7 @@ fn denied(
             (id, broker.allows(context, Operation::Write, id))
         }
         None => {
-            // The second is said when it is denied: nothing else tells why a producer does not start.
+            // The second check logs its denial, which is the only hint at why the producer fails to start.
             let may = broker.allows_any(context, Operation::Write, ResourceType::Topic)
                 || broker.allows(context, Operation::IdempotentWrite, Resource::Cluster);
             (Resource::Cluster, may)
@@ -97,8 +96,7 @@ pub(super) async fn new_id(broker: &Broker) -> Result<i64, ErrorCode> {
     })
 }
 
-/// The error as clients of this version know it; `fenced_from` is the first one that knows
-/// PRODUCER_FENCED.
+/// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request versions before `fenced_from`.
 pub(super) fn known_to(context: &RequestContext, fenced_from: i16, error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced if context.api_version < fenced_from => {

@@ -1,4 +1,4 @@
-//! InitializeShareGroupState: the group coordinator has a share group begin with partitions.
+//! InitializeShareGroupState: initializes a share group's state for partitions. Sent by the group coordinator.
 
 use broker_coordinator::share::coordinator::event::Question;
 use broker_coordinator::share::coordinator::stamp::Stamp;

@@ -1,4 +1,4 @@
-//! JoinGroup: a member enters the next generation of its group.
+//! JoinGroup: adds a member to the next generation of a classic group.
 
 use broker_coordinator::group::event::Client;
 use broker_coordinator::runtime::owned::owned_str;
@@ -9,7 +9,7 @@ use protocol_codec::messages::join_group::{Request, Response};
 
 use crate::broker::Broker;
 
-/// First version in which no protocol is null, and not empty.
+/// The first version in which a missing protocol name is null instead of empty.
 const NO_PROTOCOL_SINCE: i16 = 7;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -34,9 +34,9 @@ fn denial(broker: &Broker, context: &RequestContext, group_id: &str) -> Option<R
     })
 }
 
-/// A random UUID in its usual text form, which makes the id of a new member unique.
+/// Returns a random UUID in hyphenated form, which makes a new member id unique.
 pub(super) fn random_suffix() -> StrBytes {
-    // Without randomness nothing starts; the id is then unique by chance of the client alone.
+    // The broker does not start without a source of randomness, so the zero fallback should not occur.
     let uuid = storage::random_id::random_uuid().unwrap_or_default();
     let hex: String = uuid.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     let parts = [hex.get(..8), hex.get(8..12), hex.get(12..16), hex.get(16..20), hex.get(20..)];

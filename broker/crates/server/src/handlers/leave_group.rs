@@ -1,4 +1,4 @@
-//! LeaveGroup: members go.
+//! LeaveGroup: removes members from a classic group.
 
 use broker_security::context::RequestContext;
 use protocol_codec::messages::leave_group::{Request, Response};

@@ -1,4 +1,4 @@
-//! ListConfigResources: what has configs to describe (KIP-1142).
+//! ListConfigResources: lists the resources whose configs can be described (KIP-1142).
 
 use broker_security::context::RequestContext;
 use controller::MetadataImage;
@@ -14,12 +14,12 @@ const BROKER: i8 = ConfigResourceType::Broker as i8;
 const CLIENT_METRICS: i8 = ConfigResourceType::ClientMetrics as i8;
 const GROUP: i8 = ConfigResourceType::Group as i8;
 
-/// The types that can be listed, in the order in which they are.
+/// The resource types that can be listed, in response order.
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let asked = match (context.api_version, request.resource_types.is_empty()) {
-        // Version 0 knew only client metrics.
+        // Version 0 supports only client metrics.
         (0, _) => vec![CLIENT_METRICS],
         (_, true) => TYPES.to_vec(),
         (_, false) => request.resource_types,
@@ -46,7 +46,7 @@ fn resources(image: &MetadataImage, kind: i8) -> Vec<ConfigResource> {
     names.into_iter().map(resource).collect()
 }
 
-/// Resources that exist only by having configs.
+/// Returns the resources of a type that exists only through its configs.
 fn configured(image: &MetadataImage, kind: i8) -> Vec<StrBytes> {
     let Some(kind) = ConfigResourceType::from_code(kind) else { return Vec::new() };
     let all = image.configs.iter().filter(|(resource, _)| resource.kind == kind);

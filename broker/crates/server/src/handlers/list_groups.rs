@@ -1,4 +1,4 @@
-//! ListGroups: the groups that this broker coordinates, of which a client sees those that it may describe.
+//! ListGroups: lists the groups that this broker coordinates and that the client may describe.
 
 use std::collections::HashSet;
 

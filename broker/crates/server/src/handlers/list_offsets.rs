@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by timestamp, or the special ones.
+//! ListOffsets: looks up offsets by timestamp, including the special timestamps for earliest, latest and so on.
 
 use std::collections::HashMap;
 
@@ -19,28 +19,28 @@ use crate::replication::Lookup;
 use crate::replication::replica_manager::Topics;
 
 const MAX_TIMESTAMP: i64 = -3;
-/// The first offset on local disks: the earliest, without tiered storage.
+/// The first offset on local disk. Without tiered storage it equals the earliest offset.
 const EARLIEST_LOCAL: i64 = -4;
-/// The last offset in tiered storage: nothing is there.
+/// The last offset in tiered storage, which is always empty.
 const LATEST_TIERED: i64 = -5;
-/// The first offset that waits for upload to tiered storage: nothing does.
+/// The first offset pending upload to tiered storage. No offset is ever pending.
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 const READ_COMMITTED: i8 = 1;
 
-/// From this version on, answers hold the leader epoch.
+/// The first version whose response includes the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
 
-/// From this version on, clients know that a new leader cannot tell yet (KIP-207).
+/// The first version whose clients understand `OFFSET_NOT_AVAILABLE` from a new leader (KIP-207).
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
-/// Who asks: it decides how much of a log there is.
+/// The kind of client, which determines how much of the log is visible.
 #[derive(Clone, Copy, Debug)]
 enum Asker {
     Consumer {
         read_committed: bool,
     },
-    /// Somebody who compares replicas, or is one: it hears of what is not committed, too.
+    /// A replica or a tool that compares replicas. It also sees uncommitted offsets.
     Replica {
         asks_leader: bool,
     },
@@ -57,7 +57,7 @@ impl Asker {
     }
 }
 
-/// What is found for one partition: timestamp, offset, leader epoch.
+/// The result for one partition: timestamp, offset and leader epoch.
 type Found = (i64, i64, i32);
 
 const NOTHING: Found = (-1, -1, -1);
@@ -65,7 +65,7 @@ const NOTHING: Found = (-1, -1, -1);
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let topics = broker.replicas().topics();
     let asker = Asker::of(&request);
-    // A partition that is named twice is refused, once.
+    // A partition that is listed twice gets a single error.
     let mut times: HashMap<(&str, i32), usize> = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -157,14 +157,14 @@ fn find(
             .map_err(storage_error)?
             .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
     };
-    // What the reader may not see yet cannot be found by its time either.
+    // A timestamp lookup must not reveal offsets that the client cannot read yet.
     match found.filter(|(_, offset, _)| *offset < end) {
         None if is_behind => Err(not_yet),
         found => Ok(found.unwrap_or(NOTHING)),
     }
 }
 
-/// The lowest special timestamp of a version: each came with its own (KIP-734, 405, 1005, 1023).
+/// Returns the lowest special timestamp that a version supports (KIP-734, KIP-405, KIP-1005, KIP-1023).
 fn lowest_special(version: i16) -> i64 {
     match version {
         ..7 => EARLIEST,

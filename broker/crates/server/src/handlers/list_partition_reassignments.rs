@@ -1,6 +1,4 @@
-//! ListPartitionReassignments: which partitions get other replicas at the moment.
-//!
-//! Truthful from the image: with one node there never is one.
+//! ListPartitionReassignments: lists the reassignments in progress, from the metadata image.
 
 use std::collections::{HashMap, HashSet};
 

@@ -10,7 +10,7 @@ use protocol_codec::messages::list_transactions::{Request, Response};
 
 use crate::broker::Broker;
 
-/// A state of Kafka's in which nothing is here.
+/// A valid Kafka transaction state that never occurs here.
 const DEAD: &str = "Dead";
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -22,7 +22,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             return Response { error_code, ..Default::default() };
         }
     };
-    // Who names only states that there are not gets nothing.
+    // A filter with only unknown states matches nothing.
     let any_state = request.state_filters.is_empty();
     let (mut states, mut unknown_state_filters) = (Vec::new(), Vec::new());
     for name in request.state_filters {

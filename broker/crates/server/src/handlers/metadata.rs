@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics, partitions and their leaders.
+//! Metadata: returns brokers, topics, partitions and their leaders.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::isolation;
 use crate::replication::replica_manager::Topics;
 use crate::response::MaybeLast;
 
-/// From this version on, an empty list of topics means none; before, it means all.
+/// The first version in which an empty topic list means no topics. In earlier versions it means all topics.
 const EMPTY_MEANS_NONE_FROM: i16 = 1;
 
-/// From this version on, topics can be asked for by id alone.
+/// The first version in which topics can be requested by id alone.
 const BY_ID_FROM: i16 = 12;
 
-/// More topics than this are told in pieces: a request of a megabyte can name 100,000 that nobody has.
+/// Topics are described in chunks of this size, because a 1 MB request can list 100,000 unknown topics.
 const TOPICS_A_TURN: usize = 1000;
 
 pub async fn handle(
@@ -101,7 +101,7 @@ pub(crate) fn named_partitions(
     Some(existing.map(|topic| topic.partitions().len()).sum())
 }
 
-/// Requests that mean nothing.
+/// Rejects topic entries that have no identifier or use ids in a version without them.
 fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode> {
     for topic in topics {
         let by_id_alone = topic.name.is_none();
@@ -118,7 +118,7 @@ fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode>
 fn refuse(topics: &[MetadataRequestTopic], code: ErrorCode) -> Response {
     let refused = topics.iter().map(|topic| MetadataResponseTopic {
         error_code: code.into(),
-        // Versions below 12 have no null here.
+        // The name is not nullable before version 12.
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..Default::default()
@@ -143,7 +143,7 @@ fn find<'a>(
     }
 }
 
-/// A topic that the client may not see: nothing is said about it, not even that it is there.
+/// Returns the authorization error for a topic, without revealing whether the topic exists.
 fn denied(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
     let by_id = !topic.topic_id.is_zero();
     MetadataResponseTopic {
@@ -163,7 +163,7 @@ fn brokers(image: &MetadataImage, listener: &str) -> Vec<MetadataResponseBroker>
     ids.filter_map(address).collect()
 }
 
-/// What topics are described from.
+/// The state from which topics are described.
 struct View<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
@@ -174,7 +174,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    /// What is told of topics that were asked for by name or id, and which of the names nobody has.
+    /// Describes the requested topics. Also returns the names of those that do not exist.
     async fn tell<'a>(
         &self,
         topics: &'a [MetadataRequestTopic],
@@ -186,13 +186,13 @@ impl View<'_> {
         let is_long = topics.len() > TOPICS_A_TURN;
         for piece in topics.chunks(TOPICS_A_TURN) {
             if is_long {
-                // The connection looks meanwhile whether anybody still wants to know.
+                // Yield, so that the connection can notice if the client has disconnected.
                 yield_now().await;
             }
             let _turn = if is_long { blocking::turn().await } else { None };
             for topic in piece {
                 let found = find(self.image, topic);
-                // By whatever it was named, a topic is told once.
+                // A topic is described once, even if it was requested both by name and by id.
                 let key = match found {
                     Ok(found) => (None, found.id),
                     Err(_) => (topic.name.as_deref(), topic.topic_id),
@@ -284,8 +284,8 @@ impl View<'_> {
         authorized_operations::of(self.broker, self.context, Resource::Topic(topic))
     }
 
-    /// A partition whose log directory is offline has no leader, as in Kafka, where the controller
-    /// takes the lead away from it.
+    /// A partition whose log directory is offline is reported without a leader. In Kafka, the controller removes the
+    /// leader in that case.
     fn describe_partition(
         &self,
         topic: &Uuid,

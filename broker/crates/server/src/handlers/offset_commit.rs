@@ -1,7 +1,7 @@
-//! OffsetCommit: a group notes how far it has read.
+//! OffsetCommit: stores a group's committed offsets.
 //!
-//! Topics that the client may not read, and what does not exist, are answered here; the rest goes to
-//! the coordinator, with name and id both, whichever the client gave.
+//! Unauthorized and unknown topics get their errors here. The rest go to the coordinator with both name and id
+//! resolved.
 
 use broker_coordinator::group::offsets::error_response;
 use broker_security::context::RequestContext;
@@ -17,15 +17,15 @@ use crate::broker::Broker;
 use crate::handlers::by_topic::ByTopic;
 use crate::handlers::txn_offset_commit::InTransaction;
 
-/// First version that names topics by their id.
+/// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 10;
 
 type Answers = ByTopic<OffsetCommitResponseTopic>;
 
-/// Who commits.
+/// The kind of client that commits offsets.
 #[derive(Debug)]
 pub(super) enum Committer {
-    /// In this version of its request.
+    /// A consumer, with its request version.
     Consumer(i16),
     Producer(InTransaction),
 }
@@ -70,7 +70,7 @@ pub(super) async fn commit(
     response
 }
 
-/// The part of a topic that exists; what does not is answered.
+/// Returns the partitions of a topic that exist, and adds errors for the rest to `responses`.
 fn resolve(
     topics: &TopicsImage,
     mut topic: OffsetCommitRequestTopic,
@@ -83,7 +83,7 @@ fn resolve(
     } else {
         topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     };
-    // Who may not read does not learn whether the topic is there. One of an unknown id has no name.
+    // An unauthorized client must not learn whether the topic exists. An unknown id has no name to authorize.
     let name = if by_id { found.ok().map(|image| &*image.name) } else { Some(&*topic.name) };
     let found = match name {
         Some(name) if !may_read(name) => Err(Resource::Topic(name).denied()),
@@ -110,7 +110,7 @@ fn resolve(
     (!topic.partitions.is_empty()).then_some(topic)
 }
 
-/// Each topic once, with all its partitions.
+/// Adds partitions to their topic's entry in the response.
 fn add(
     answers: &mut Answers,
     name: &StrBytes,

@@ -1,6 +1,6 @@
-//! OffsetDelete: committed offsets of topics that the group does not read any more go.
+//! OffsetDelete: deletes a group's committed offsets for topics that it no longer subscribes to.
 //!
-//! Topics that the client may not read, and what does not exist, are answered here.
+//! Unauthorized and unknown topics get their errors here, without reaching the coordinator.
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -32,7 +32,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
         }
         known.extend(existing(&image.topics, topic, &mut answers));
     }
-    // The group is asked even if nothing is left to delete: it may not be there.
+    // Call the coordinator even if nothing is left to delete, because the group may not exist.
     request.topics = known;
     let mut response = broker.groups().offset_delete(request).await;
     if response.error_code == 0 {
@@ -44,7 +44,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
     response
 }
 
-/// The part of a topic that exists; what does not is answered.
+/// Returns the partitions of a topic that exist, and adds errors for the rest to `responses`.
 fn existing(
     topics: &TopicsImage,
     mut topic: OffsetDeleteRequestTopic,
@@ -72,7 +72,7 @@ fn failed(
     })
 }
 
-/// Each topic once, with all its partitions.
+/// Adds partitions to their topic's entry in the response.
 fn add(
     answers: &mut Answers,
     name: &StrBytes,

@@ -1,8 +1,7 @@
-//! OffsetFetch: how far groups have read.
+//! OffsetFetch: returns the committed offsets of groups.
 //!
-//! To version 7 a request asks for one group, at the top level; since version 8 for several.
-//! Since version 10 topics are named by their ids, which are resolved here, on the way in and,
-//! where all topics are asked for, on the way out.
+//! Up to version 7 a request has one group, at the top level. From version 8 it has several. From version 10 topics are
+//! identified by id. The ids are resolved here: in the request, and in the response if all topics were requested.
 
 use std::collections::HashSet;
 
@@ -20,11 +19,11 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::transaction::holding;
 
-/// First version with an error for the whole group.
+/// The first version with a group-level error code.
 const VERSION_GROUP_ERROR: i16 = 2;
-/// First version with several groups.
+/// The first version with multiple groups.
 const VERSION_GROUPS: i16 = 8;
-/// First version that names topics by their id.
+/// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 10;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -43,14 +42,14 @@ pub(crate) fn requests_all_offsets(request: &Request, version: i16) -> bool {
     request.groups.iter().any(|group| group.topics.is_none())
 }
 
-/// What is answered beside the offsets of a group.
+/// Per-group state that is applied to the coordinator's response.
 struct Rest {
-    /// No topic is named: those that the client sees are meant.
+    /// The request lists no topics, so it covers all topics that the client may describe.
     wants_all: bool,
     refused: Vec<OffsetFetchResponseTopics>,
 }
 
-/// The offsets of groups, as far as the client may see them.
+/// Fetches the offsets of the groups and topics that the client may describe.
 async fn seen(
     broker: &Broker,
     context: &RequestContext,
@@ -94,7 +93,7 @@ async fn seen(
     responses
 }
 
-/// The offsets of groups; where one is kept from it, the log says by whom.
+/// Fetches the offsets of groups, and reports groups that are blocked by a pending transactional commit.
 async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResponseGroup> {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     let responses = broker.groups().offset_fetch(groups).await;
@@ -110,7 +109,7 @@ async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResp
     responses
 }
 
-/// Few bytes name a group with many offsets, or an offset with a long note: each is fetched once.
+/// Removes duplicate groups and partitions, because a small request can return many offsets or long metadata.
 fn once(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let mut named = HashSet::new();
     groups.retain_mut(|group| {
@@ -130,7 +129,7 @@ fn once(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup
     groups
 }
 
-/// Versions 1 to 7.
+/// Handles versions 1 to 7.
 async fn one_group(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let named = request.topics.as_deref().unwrap_or_default();
     let topics = request.topics.as_ref().map(|topics| {
@@ -164,7 +163,7 @@ fn old_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
 }
 
-/// Version 1 has no place for an error but the partitions.
+/// Repeats the error for each partition, because version 1 has no group-level error code.
 fn failed(topic: &OffsetFetchRequestTopic, error_code: i16) -> OffsetFetchResponseTopic {
     let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartition {
         partition_index: *index,
@@ -176,8 +175,8 @@ fn failed(topic: &OffsetFetchRequestTopic, error_code: i16) -> OffsetFetchRespon
     OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
-/// What is asked for of topics that the client may see, by name and id; the others are answered. An offset
-/// that was committed for a topic which is gone says nothing about one that was made again under its name.
+/// Returns the authorized topics with both name and id, and adds errors for the rest to `refused`. The id keeps an
+/// offset of a deleted topic from applying to a new topic with the same name.
 fn resolve(
     topics: &TopicsImage,
     wanted: Vec<OffsetFetchRequestTopics>,
@@ -219,7 +218,7 @@ fn refuse(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResp
     }
 }
 
-/// Gives the topics of an answer their ids; those that are gone cannot be named any more.
+/// Fills in the topic ids of a response. Deleted topics have no id and are dropped.
 fn name_by_id(topics: &TopicsImage, response: &mut OffsetFetchResponseGroup) {
     response.topics.retain_mut(|topic| {
         if topic.topic_id == Uuid::ZERO {

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where an epoch ends, so that who read past a lost tail finds out (KIP-320).
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, so that clients can detect truncation (KIP-320).
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -16,7 +16,7 @@ use crate::replication::replica_manager::Topics;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let replicas = broker.replicas().topics();
-    // Brokers ask too, and have no rights to single topics.
+    // Brokers send this request too. They have ClusterAction instead of per-topic permissions.
     let is_broker = broker.shows(context, Operation::ClusterAction, Resource::Cluster);
     let topic = |topic: &OffsetForLeaderTopic| {
         let resource = Resource::Topic(&topic.topic);

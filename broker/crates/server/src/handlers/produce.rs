@@ -1,8 +1,7 @@
-//! Produce: appends one batch to each named partition.
+//! Produce: appends one batch to each partition in the request.
 //!
-//! Everything up to the append happens at once, without a task hop. Only `acks=all` waits: until
-//! what was appended is committed. The first batch of a transaction is appended later
-//! ([`transactions`]).
+//! Everything up to the append runs inline, without switching tasks. Only `acks=all` waits, until the batch is
+//! committed. The first batch of a transaction is appended after verification ([`transactions`]).
 
 mod acks;
 mod check;
@@ -44,23 +43,23 @@ use crate::replication::produce_wait::ProduceWait;
 use crate::replication::replica_manager::TopicReplicas;
 use crate::response::{Answer, Fault, Reply};
 
-/// Kafka's admin client may write to internal topics, nobody else.
+/// The only client id that may write to internal topics, as in Kafka.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// From this version on, topics are named by their ids.
+/// The first version that identifies topics by id.
 const IDS_FROM: i16 = 13;
 
 /// The number of invalid records that one response lists. A record of a few bytes gets a message of 100 bytes or more.
 const RECORD_ERRORS_MAX: usize = 1000;
 
-/// What has become of a batch that is in order.
+/// The result of trying to append a valid batch.
 enum Written {
     Appended(Appended),
-    /// The coordinator of its transaction is to be asked first.
+    /// The transaction coordinator must verify the partition first.
     Not(VerificationGuard),
 }
 
-/// The response, unless nobody wants one.
+/// A Produce response, which is not sent for `acks=0`.
 #[derive(Debug)]
 pub struct ProduceAnswer {
     response: Response,
@@ -83,7 +82,7 @@ impl Answer for ProduceAnswer {
         }
         let mut partitions =
             self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        // The producer of acks=0 learns of an error only by a closed connection.
+        // With acks=0, closing the connection is the only way to signal an error.
         if partitions.any(|partition| partition.error_code != 0) {
             return Err(Fault::NothingToSay);
         }
@@ -91,7 +90,7 @@ impl Answer for ProduceAnswer {
     }
 }
 
-/// What all partitions of a request have in common.
+/// The state shared by all partitions of one request.
 struct Produce<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
@@ -100,11 +99,11 @@ struct Produce<'a> {
     may_write_internal: bool,
     checks: Checks,
     wait: Option<ProduceWait>,
-    /// Batches so far: the number of a batch in `wait`.
+    /// The number of batches processed so far, which is the index of the current batch in `wait`.
     count: usize,
-    /// This broker takes no more records for one of the partitions, and still leads it.
+    /// This broker still leads one of the partitions but has stopped accepting writes for it.
     has_resigned: bool,
-    /// Whether a client that adds partitions to its transactions is believed.
+    /// How the first batch of a transaction is verified.
     first_in_transaction: Verification,
     unverified: Vec<Unverified>,
     record_errors_left: usize,
@@ -128,7 +127,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let mut response = together(|| produce.append_all(request));
     if !produce.unverified.is_empty() {
         let _first = context.connection.hold();
-        // Boxed: other requests do not carry the room for this.
+        // Boxed, so that the future of an ordinary request stays small.
         Box::pin(produce.verify(transactional_id.unwrap_or_default(), &mut response)).await;
     }
     produce.wait(followers_max, &mut response).await;
@@ -142,7 +141,7 @@ pub async fn handle_internal(broker: &Broker, version: i16, request: Request) ->
     handle(broker, &context, request).await.response
 }
 
-/// Whether a batch belongs to a transaction. What cannot be read is refused later.
+/// Returns whether any batch is transactional. Unreadable batches are rejected later.
 fn has_transactional(request: &Request) -> bool {
     let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     batches.any(|data| match &data.records {
@@ -153,7 +152,7 @@ fn has_transactional(request: &Request) -> bool {
     })
 }
 
-/// The same error for every partition.
+/// Returns a response with the same error for every partition.
 fn refuse_all(request: &Request, code: ErrorCode) -> Response {
     let refuse = |data: &PartitionProduceData| {
         let mut partition = empty_response(data.index);
@@ -234,8 +233,8 @@ impl<'a> Produce<'a> {
             || self.broker.allows(self.context, Operation::Write, Resource::Topic(topic))
     }
 
-    /// Whether he may not write to a topic that has no replica here, if there is one: he does not learn then
-    /// whether it is there. One that is named by an unknown id has no name.
+    /// Returns whether the client lacks Write permission on a topic without a local replica. It then does not learn
+    /// whether the topic exists. An unknown topic id has no name to authorize.
     fn is_denied_elsewhere(&self, topic: &TopicProduceData) -> bool {
         if self.version < IDS_FROM {
             return !self.may_write(&topic.name);
@@ -244,10 +243,10 @@ impl<'a> Produce<'a> {
         image.topics.by_id(&topic.topic_id).is_some_and(|found| !self.may_write(&found.name))
     }
 
-    /// Waits until what was appended is committed, and says what is not.
+    /// Waits until the appended batches are committed, and sets errors for those that are not.
     async fn wait(&mut self, followers_max: Duration, response: &mut Response) {
         if self.has_resigned {
-            // Before that the client would only hear that this broker leads.
+            // Wait for the new leader, or the client's metadata would still name this broker.
             self.broker.replicas().handover().settled().await;
         }
         let Some(wait) = self.wait.take() else { return };
@@ -262,7 +261,7 @@ impl<'a> Produce<'a> {
         }
     }
 
-    /// What has become of a batch. `None`: that is not decided yet.
+    /// Writes the result of an append to the response. `None` means that the batch awaits verification.
     fn note(
         &self,
         partition: &mut PartitionProduceResponse,
@@ -285,7 +284,7 @@ impl<'a> Produce<'a> {
         }
     }
 
-    /// Of a topic that has no replica here.
+    /// Returns the error for a topic without a local replica.
     fn unknown(&self, topic: &TopicProduceResponse, partition: i32) -> ErrorCode {
         let image = self.broker.image();
         match known(&image, self.version, &topic.name, &topic.topic_id) {
@@ -357,7 +356,7 @@ impl<'a> Produce<'a> {
         admitted.map_err(|error| error.to_string())
     }
 
-    /// Appends a batch that was checked, and waits for it later.
+    /// Appends a validated batch and registers it for the `acks=all` wait.
     fn write(
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
@@ -406,7 +405,7 @@ impl<'a> Produce<'a> {
     }
 }
 
-/// The internal topics of Kafka: only coordinators write to them.
+/// Returns whether `topic` is one of Kafka's internal topics, which only coordinators write to.
 pub fn is_internal(topic: &str) -> bool {
     matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }

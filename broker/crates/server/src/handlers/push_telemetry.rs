@@ -1,4 +1,4 @@
-//! PushTelemetry: a client's metrics, as it was asked for them (KIP-714).
+//! PushTelemetry: receives the metrics that a client is subscribed to (KIP-714).
 
 use broker_security::context::RequestContext;
 use protocol_codec::messages::push_telemetry::{Request, Response};

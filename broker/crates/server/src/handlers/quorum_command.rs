@@ -1,4 +1,4 @@
-//! QuorumCommand: another node has the active controller decide a change of the metadata.
+//! QuorumCommand: another node forwards a metadata command to the active controller.
 
 use broker_security::context::RequestContext;
 use bytes::Bytes;

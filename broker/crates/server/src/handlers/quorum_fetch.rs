@@ -1,4 +1,4 @@
-//! QuorumFetch: a broker that is no controller follows the metadata.
+//! QuorumFetch: a broker-only node fetches the metadata log.
 
 use broker_security::context::RequestContext;
 use protocol_codec::ErrorCode;

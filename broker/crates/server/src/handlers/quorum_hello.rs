@@ -1,4 +1,4 @@
-//! QuorumHello: another node of the metadata quorum says who it is and asks the same.
+//! QuorumHello: the handshake in which two nodes of the metadata quorum exchange their identities.
 
 use broker_security::context::RequestContext;
 use protocol_codec::messages::quorum_hello::{Request, Response};
@@ -6,7 +6,7 @@ use protocol_codec::messages::quorum_hello::{Request, Response};
 use crate::broker::Broker;
 use crate::quorum::greeting;
 
-/// Whoever asks judges the answer. Here it is said who comes by mistake.
+/// Always responds with this node's identity, which the sender validates. A mismatch is only logged here.
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let identity = broker.identity();
     let checked = greeting::decode(&request.greeting)
@@ -15,7 +15,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         Ok(()) => greeting::learn_addresses(&request.greeting, identity),
         Err(error) => {
             let node_id = request.greeting.node_id;
-            // Without the port, which is another each time: equal lines become one.
+            // Omit the port, which differs for each connection, so that repeated log lines are deduplicated.
             let host = context.connection.peer.ip();
             tracing::warn!(%host, node_id, "Rejected quorum handshake: {error}");
         }

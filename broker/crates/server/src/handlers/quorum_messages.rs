@@ -1,4 +1,4 @@
-//! QuorumMessages: messages of the raft protocol from another voter.
+//! QuorumMessages: receives Raft messages from another voter.
 
 use broker_security::context::RequestContext;
 use protocol_codec::ErrorCode;

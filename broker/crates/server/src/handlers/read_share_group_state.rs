@@ -1,4 +1,4 @@
-//! ReadShareGroupState: who begins to lead a partition learns where a share group is in it.
+//! ReadShareGroupState: a new partition leader loads a share group's state for the partition.
 
 use broker_coordinator::share::coordinator::event::Question;
 use broker_coordinator::share::coordinator::stamp::Stamp;

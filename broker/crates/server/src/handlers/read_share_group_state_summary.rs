@@ -1,4 +1,4 @@
-//! ReadShareGroupStateSummary: the group coordinator learns how far a share group is in partitions.
+//! ReadShareGroupStateSummary: the group coordinator reads a share group's progress for partitions.
 
 use broker_coordinator::share::coordinator::event::Question;
 use broker_security::context::RequestContext;

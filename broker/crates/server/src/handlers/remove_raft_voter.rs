@@ -1,4 +1,4 @@
-//! RemoveRaftVoter: a controller loses its vote in the metadata quorum (KIP-853).
+//! RemoveRaftVoter: removes a voter from the metadata quorum (KIP-853).
 
 use broker_security::context::RequestContext;
 use controller::Voter;

@@ -1,4 +1,4 @@
-//! RenewDelegationToken: a token lasts longer, up to the life that it was made with.
+//! RenewDelegationToken: extends a token's expiry, up to its maximum lifetime.
 
 use broker_security::context::RequestContext;
 use controller::ApiError;

@@ -1,4 +1,4 @@
-//! SaslAuthenticate: a message of the mechanism that the client has chosen.
+//! SaslAuthenticate: carries one message of the chosen SASL mechanism.
 
 use broker_security::authenticator::answers;
 use broker_security::context::RequestContext;
@@ -17,7 +17,10 @@ pub async fn handle(
     MaybeLast(answers::authenticate(broker.authenticator(), client, wall_ms, request).await)
 }
 
-/// Answers a message without a request around it, as it comes after version 0 of SaslHandshake.
+/// Handles a raw SASL token without a request header, as sent after SaslHandshake version 0.
+///
+/// # Errors
+/// A fault that closes the connection if authentication fails.
 pub async fn bare_message(
     broker: &Broker,
     context: &RequestContext,

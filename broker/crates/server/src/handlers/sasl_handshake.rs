@@ -1,4 +1,4 @@
-//! SaslHandshake: the client names the mechanism by which he will say who he is.
+//! SaslHandshake: the client selects a SASL mechanism.
 
 use broker_security::authenticator::answers;
 use broker_security::context::RequestContext;

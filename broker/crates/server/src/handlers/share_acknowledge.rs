@@ -1,4 +1,5 @@
-//! ShareAcknowledge: a member of a share group says what became of records (KIP-932). Answered when it counts.
+//! ShareAcknowledge: a share group member acknowledges records (KIP-932). The response is sent once the new state is
+//! persisted.
 
 use broker_security::context::RequestContext;
 use protocol_codec::ErrorCode;

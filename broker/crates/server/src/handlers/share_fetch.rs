@@ -1,8 +1,7 @@
-//! ShareFetch: a member of a share group gets records that no other has, and says what became of earlier ones
-//! (KIP-932).
+//! ShareFetch: a share group member acquires records and acknowledges earlier ones (KIP-932).
 //!
-//! What it says is taken down first, and counts when it is written down; what is fetched does not wait for that.
-//! A fetch that finds nothing looks again whenever a partition has more, or gets records back.
+//! Acknowledgements are applied first and take effect once they are persisted. The fetch does not wait for that. A
+//! fetch that finds nothing tries again whenever a partition has new or released records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,22 +25,22 @@ use crate::response::{Answer, Fault, Reply};
 use crate::share::leader::{AckFailure, Found, Settled, Wanted};
 use crate::share::session::{self, FINAL_EPOCH, Member, Place, Places};
 
-/// From this version on, locks can be renewed, and a member says how strict its limit is.
+/// The first version with lock renewal and `share_acquire_mode`.
 const STRICT_FROM: i16 = 2;
 
-/// `share_acquire_mode` of members that want no more records than they say (KIP-1206).
+/// The `share_acquire_mode` that makes `max_records` a strict limit (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
 
-/// What came of a partition.
+/// The result for one partition.
 #[derive(Default)]
 struct Told {
     error: Option<ErrorCode>,
     found: Found,
-    /// `None`: nothing was said of its records.
+    /// `None` if the request had no acknowledgements for the partition.
     acknowledged: Option<(ErrorCode, Option<StrBytes>)>,
 }
 
-/// A response, and how many bytes of records it has.
+/// A ShareFetch response and the size of its records in bytes.
 #[derive(Debug)]
 pub struct Fetched(Response, usize);
 
@@ -60,7 +59,7 @@ impl Answer for Fetched {
 }
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Fetched {
-    // A fetch that waits keeps nothing of its frame.
+    // A delayed fetch must not keep its request buffer alive.
     let (group, id) = (request.group_id.take(), request.member_id.take());
     let opened = member(broker, context, group.as_ref(), id.as_ref())
         .and_then(|member| Ok((open(broker, context, &member, &request)?, member)));
@@ -83,7 +82,7 @@ fn max_wait(request: &Request) -> Duration {
     Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
 }
 
-/// The partitions to fetch from.
+/// Opens or updates the share session, and returns the partitions to fetch from.
 fn open(
     broker: &Broker,
     context: &RequestContext,
@@ -145,7 +144,7 @@ async fn serve(
     places: Places,
 ) -> Fetched {
     let mut lookup = Lookup::new(broker, context);
-    // What is wrong with a partition is told when it is looked at.
+    // Partition errors are ignored here and reported by the fetch.
     for leader in places.new.iter().flat_map(|place| lookup.leader(&member.group, *place)) {
         leader.confirm();
         broker.shares().see_to(&leader);
@@ -174,7 +173,7 @@ async fn serve(
 
 type Said = Vec<(Place, Result<Option<Settled>, AckFailure>)>;
 
-/// What the member says of records that it had.
+/// Applies the acknowledgements in the request.
 fn take_down(lookup: &mut Lookup<'_>, request: &Request, member: &Member) -> Said {
     let may_renew = request.is_renew_ack;
     let mut said = Vec::new();
@@ -206,7 +205,7 @@ async fn fetch(
     if max_wait.is_zero() {
         return Ok(look(lookup, request, member, places));
     }
-    // Registering comes before looking.
+    // Register before reading, so that no wakeup is missed.
     let waiter = Arc::new(Notify::new());
     for place in places {
         if let Ok(leader) = lookup.leader(&member.group, *place) {
@@ -226,14 +225,14 @@ async fn fetch(
             return Ok(BTreeMap::new());
         }
         if timed_out {
-            // As much as there is.
+            // Return the available records, even if they are below `min_bytes`.
             return Ok(look(lookup, request, member, places));
         }
     }
 }
 
-/// What the member gets, if it is as much as it waits for. Who wants no bytes gets at once what there is, unless
-/// others have it all.
+/// Acquires records if at least `min_bytes` are available. With a `min_bytes` of 0 it returns immediately, unless other
+/// members hold all available records.
 fn enough(
     lookup: &mut Lookup<'_>,
     request: &Request,
@@ -241,14 +240,14 @@ fn enough(
     places: &[Place],
 ) -> Option<BTreeMap<Place, Told>> {
     let least = request.min_bytes.min(request.max_bytes);
-    // One byte is what most ask for, and a look finds it as well.
+    // Most clients use a minimum of one byte, for which the acquisition itself is a sufficient check.
     if least != 1 && !is_there(lookup, member, places, least) {
         return None;
     }
     Some(look(lookup, request, member, places)).filter(|told| least <= 0 || !told.is_empty())
 }
 
-/// Whether the member could get so many bytes, or must hear of an error.
+/// Returns whether the member could acquire `min_bytes`, or there is an error to report.
 fn is_there(lookup: &mut Lookup<'_>, member: &Member, places: &[Place], least: i32) -> bool {
     let now_ms = lookup.broker.clock().monotonic_ms();
     let (least, mut found) = (usize::try_from(least).unwrap_or(0), 0);
@@ -263,8 +262,8 @@ fn is_there(lookup: &mut Lookup<'_>, member: &Member, places: &[Place], least: i
     false
 }
 
-/// One look at all partitions: what the member gets, or must hear of. The locks that it takes it keeps, whatever
-/// becomes of the answer, until their time is over.
+/// Acquires records from all partitions in one pass. The locks are held until they expire, even if the response is
+/// never delivered.
 fn look(
     lookup: &mut Lookup<'_>,
     request: &Request,

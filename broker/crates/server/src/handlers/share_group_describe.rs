@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: share groups with their members, and who has what.
+//! ShareGroupDescribe: describes share groups with their members and assignments.
 
 use std::collections::HashSet;
 

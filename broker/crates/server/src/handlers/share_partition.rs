@@ -1,5 +1,4 @@
-//! What ShareFetch and ShareAcknowledge have in common: whom a request is from, which partitions it means, and
-//! what it says of records.
+//! Code shared by ShareFetch and ShareAcknowledge: member validation, partition lookup and acknowledgements.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use crate::replication::Leadership;
 use crate::share::leader::{AckFailure, Settled, ShareLeader};
 use crate::share::session::{Member, Place};
 
-/// What a request says of records of a partition, as it says it.
+/// An acknowledgement batch as it appears in the request, before validation.
 #[derive(Debug, Clone)]
 pub struct AckBatch {
     pub first: i64,
@@ -26,7 +25,7 @@ pub struct AckBatch {
     pub types: Vec<i8>,
 }
 
-/// Both requests have these.
+/// Converts the acknowledgement batches of either request type.
 macro_rules! ack_batches {
     ($batches:expr) => {
         $batches
@@ -50,6 +49,9 @@ pub fn is_valid_member_id(id: &str) -> bool {
 }
 
 /// Checks that share groups are enabled and that the client may perform `operation` on the group.
+///
+/// # Errors
+/// `UnsupportedVersion` or `GroupAuthorizationFailed`.
 pub fn check_group_access(
     broker: &Broker,
     context: &RequestContext,
@@ -67,6 +69,9 @@ pub fn check_group_access(
 }
 
 /// Validates and authorizes the group id and the member id of a request.
+///
+/// # Errors
+/// `InvalidRequest` if an id is missing or invalid, or the error of [`check_group_access`].
 pub fn member(
     broker: &Broker,
     context: &RequestContext,
@@ -79,21 +84,22 @@ pub fn member(
     Ok(Member::new(group, member.ok_or(ErrorCode::InvalidRequest)?))
 }
 
-/// Looks up partitions, and who may read them.
+/// Looks up share partitions and caches authorization results for one request.
 #[derive(Debug)]
 pub struct Lookup<'a> {
     pub broker: &'a Broker,
     pub context: &'a RequestContext,
     pub image: Arc<MetadataImage>,
-    /// Of the topics that were asked about.
+    /// The cached Read permission for each topic looked up so far.
     may_read: HashMap<Uuid, bool>,
     /// Whether [`Lookup::reauthorize`] has checked the group since `image` was loaded.
     may_read_group: bool,
-    /// How long the group's members keep records, once one of its partitions was looked up.
+    /// The group's acquisition lock duration, once one of its partitions has been looked up.
     lock_ms: Option<i64>,
 }
 
 impl<'a> Lookup<'a> {
+    /// Creates a lookup on the current metadata image.
     pub fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
         let (image, may_read) = (broker.image(), HashMap::new());
         Self { broker, context, image, may_read, may_read_group: false, lock_ms: None }
@@ -126,7 +132,10 @@ impl<'a> Lookup<'a> {
         Ok(())
     }
 
-    /// The partition as the group uses it, if it is led here.
+    /// Returns the group's share partition.
+    ///
+    /// # Errors
+    /// The partition is unknown, unauthorized or not led by this broker, or its share state cannot be created.
     pub fn leader(
         &mut self,
         group: &StrBytes,
@@ -153,19 +162,23 @@ impl<'a> Lookup<'a> {
         Ok(leader)
     }
 
-    /// `acquisition_lock_timeout_ms` of an answer to a member of this group.
+    /// Returns the `acquisition_lock_timeout_ms` for a response to a member of this group.
     pub fn lock_timeout_ms(&self, group: &StrBytes) -> i32 {
         let configured = || self.broker.config().share_group(&self.image, group).partition.lock_ms;
         i32::try_from(self.lock_ms.unwrap_or_else(configured)).unwrap_or(i32::MAX)
     }
 
-    /// Who leads a partition, for clients that asked the wrong broker.
+    /// Returns the partition's current leader, for clients that contacted the wrong broker.
     pub fn leadership(&self, (topic_id, index): Place) -> Option<Leadership> {
         let partition = self.image.topics.by_id(&topic_id)?.partition(index)?;
         Some(Leadership { leader: partition.leader, epoch: partition.leader_epoch })
     }
 
-    /// Takes down what a member says of records of a partition. What it waits for is `None` if it need not wait.
+    /// Applies a member's acknowledgements for a partition. Returns a future that completes when they are persisted, or
+    /// `None` if there is nothing to wait for.
+    ///
+    /// # Errors
+    /// The batches are invalid, the partition is not available here, or the member does not hold the records.
     pub fn acknowledge(
         &mut self,
         member: &Member,
@@ -199,7 +212,8 @@ pub async fn settled(said: Result<Option<Settled>, AckFailure>) -> (ErrorCode, O
     (written.err().unwrap_or(ErrorCode::None), None)
 }
 
-/// What is said of records, in rows of the same. Offsets rise, and each has its word or shares the only one.
+/// Converts batches to ranges with one acknowledgement type each. Offsets must increase, and a batch must have either
+/// one type or one per offset.
 fn acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
     let (mut acks, mut previous_last) = (Vec::<Ack>::new(), -1);
     for batch in batches {

@@ -1,4 +1,4 @@
-//! What the five APIs have in common by which brokers ask a share coordinator about partitions.
+//! Code shared by the five APIs that brokers send to a share coordinator.
 
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::coordinator::event::{Question, Refusal};
@@ -12,12 +12,12 @@ use crate::broker::Broker;
 use crate::error_mapping::default_message;
 use crate::response::ToBroker;
 
-/// One request about a share group.
+/// The context of one share state request.
 #[derive(Debug)]
 pub(super) struct Asked<'a> {
     broker: &'a Broker,
     group_id: &'a StrBytes,
-    /// Who asks is a broker.
+    /// Whether the sender has ClusterAction permission.
     is_allowed: bool,
 }
 
@@ -42,7 +42,7 @@ impl<'a> Asked<'a> {
         if is_ignored && self.is_allowed { Vec::new() } else { topics }
     }
 
-    /// Authorizes and validates `question`, and returns the key of its share partition.
+    /// Authorizes and validates `operation`, and returns the key of its share partition.
     pub(super) fn about(
         &self,
         topic: Uuid,
@@ -64,7 +64,7 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// Changes something there. The error, as these answers say it.
+    /// Applies a state change. Returns the error code and message for the response.
     pub(super) async fn change(
         &self,
         topic: Uuid,
@@ -88,7 +88,7 @@ fn invalid(message: &'static str) -> Refusal {
     Refusal { error: ErrorCode::InvalidRequest, message: Some(message) }
 }
 
-/// An error as these answers say it.
+/// Returns the error code and message for the response.
 pub(super) fn told(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let message = refusal.message.map(StrBytes::from_static);
     (refusal.error.into(), message.or_else(|| default_message(refusal.error)))

@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe: groups of KIP-1071, with their topology, and who runs what.
+//! StreamsGroupDescribe: describes streams groups with their topology and task assignments (KIP-1071).
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::group_describe::{describe, hide_topics, unsupported};
 use super::group_heartbeat::is_enabled;
 use crate::broker::Broker;
 
-/// Kafka's words.
+/// Kafka's error message for a group with a topic that the client may not describe.
 const HIDDEN: &str =
     "The described group uses topics that the client is not authorized to describe.";
 

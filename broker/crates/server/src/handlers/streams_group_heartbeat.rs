@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: a member of an application of Kafka Streams joins, stays in or leaves a group whose tasks
-//! the broker assigns (KIP-1071). Internal topics that are missing are made here, as the user who asks.
+//! StreamsGroupHeartbeat: a Kafka Streams member joins, stays in or leaves a group with server-side task assignment
+//! (KIP-1071). Missing internal topics are created here, with the client's permissions.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::handlers::create_topics as creation;
 use crate::handlers::produce::is_internal;
 
-/// From this version on a lag has 64 bits, in another field.
+/// The first version with the 64-bit field for the acceptable recovery lag.
 const VERSION_LONG_LAG: i16 = 1;
 
 /// The first version with the status MISSING_CLIENT_TAGS. Older clients fail on a status that they do not know.
@@ -58,7 +58,7 @@ fn refused(error: ErrorCode, message: Option<String>) -> Response {
     Response { error_code: error.into(), error_message, ..Response::default() }
 }
 
-/// All topics that the application reads or keeps for itself.
+/// Returns all source and internal topics of the topology.
 fn topics_of(topology: &Topology) -> BTreeSet<&str> {
     let parts = topology.subtopologies.iter();
     let topics = parts.flat_map(|part| {
@@ -83,7 +83,8 @@ fn illegal_topics(topics: &BTreeSet<&str>) -> Option<String> {
     Some(format!("Topic names {names} are not valid topic names."))
 }
 
-/// Makes the topics, or says in the answer's status why they cannot be made. The next heartbeat finds them.
+/// Creates the missing topics, or adds the reasons for failure to the response status. The next heartbeat sees the new
+/// topics.
 async fn create(
     broker: &Broker,
     context: &RequestContext,
@@ -96,7 +97,7 @@ async fn create(
     };
     // The mutation quota rejects the topics in every version, because a throttled heartbeat could expire the member.
     let created = creation::create(broker, context, 0, request).await;
-    // Another member may have been first.
+    // Another member may have created the topic first.
     let is_there =
         |code: i16| [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from).contains(&code);
     let failed: Vec<_> =
@@ -134,7 +135,7 @@ fn creatable(topic: &TopicInfo) -> CreatableTopic {
     CreatableTopic {
         name: topic.name.clone(),
         num_partitions: topic.partitions,
-        // 0: as the broker has it by default.
+        // 0 means the broker's default.
         replication_factor: if topic.replication_factor > 0 {
             topic.replication_factor
         } else {

@@ -1,4 +1,4 @@
-//! How a handler asks the controller, with errors as Kafka's.
+//! Submits commands from handlers to the controller, and maps failures to Kafka errors.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 
-/// Submits what a client asks for and waits for its outcome, however long the disk takes. What it has changed is
-/// written down under his name. A request's `timeout_ms` does not count, as in Kafka once its controller has begun:
-/// who is told of a timeout asks again for what has happened.
+/// Submits a client's command, waits for its outcome and logs the change with the client's principal.
+///
+/// The request's `timeout_ms` is ignored, as in Kafka once the controller has started on it: a timeout would make the
+/// client retry a change that has already happened.
 ///
 /// # Errors
-/// Why the controller cannot decide.
+/// The controller could not process the command.
 pub(crate) async fn submit(
     broker: &Broker,
     context: &RequestContext,
@@ -29,8 +30,8 @@ pub(crate) async fn submit(
     Ok(outcome)
 }
 
-/// Submits a change that counts against the client's quota of mutations (KIP-599). From version
-/// `refused_from` on the client knows that it may be refused. Returns for how long it is to be silent, too.
+/// Submits a command that counts against the client's mutation quota (KIP-599). From request version
+/// `strict_quota_version` on, an exhausted quota rejects it. Also returns the throttle time in milliseconds.
 pub(super) async fn submit_charged(
     broker: &Broker,
     context: &RequestContext,
@@ -47,7 +48,7 @@ pub(super) async fn submit_charged(
     }
 }
 
-/// Who asks, for the controller's quotas.
+/// Returns the client's identity for the controller mutation quota.
 pub(super) fn mutating_client(
     context: &RequestContext,
     understands_refusal: bool,
@@ -56,10 +57,10 @@ pub(super) fn mutating_client(
     MutatingClient { user, client_id: Arc::from(&*context.client_id()), understands_refusal }
 }
 
-/// Has the voters of the metadata quorum changed, if the request means this cluster.
+/// Changes the voters of the metadata quorum.
 ///
 /// # Errors
-/// Why they are as they were, or not yet as they shall be.
+/// The cluster id does not match, or the change was rejected or has not completed.
 pub(super) async fn change_voters(
     broker: &Broker,
     context: &RequestContext,
@@ -76,18 +77,18 @@ pub(super) async fn change_voters(
     }
 }
 
-/// The controller answered another command than it was asked: a bug, not a reason to panic.
+/// Logs an outcome that does not match its command, and returns an error. This is a bug, but no reason to panic.
 pub(crate) fn unexpected(outcome: &Outcome) -> ApiError {
     tracing::error!(?outcome, "The controller returned an outcome that does not match the command");
     ApiError::bare(ErrorCode::UnknownServerError)
 }
 
-/// What is answered for something that the client may not do.
+/// Returns the authorization error for `resource`.
 pub(super) fn denied(resource: Resource<'_>) -> ApiError {
     ApiError::new(resource.denied(), resource.denied_message())
 }
 
-/// A result as the two fields that answers have for it.
+/// Converts a result to the error code and error message fields of a response.
 pub(super) fn code_and_message(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
     match result {
         Ok(()) => (ErrorCode::None.into(), None),

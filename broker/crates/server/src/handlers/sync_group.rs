@@ -1,4 +1,4 @@
-//! SyncGroup: a member gets its part of the generation's assignment.
+//! SyncGroup: returns a member's assignment for the current generation.
 
 use broker_coordinator::runtime::owned::owned_str;
 use broker_security::context::RequestContext;

@@ -1,7 +1,7 @@
-//! TxnOffsetCommit: offsets that count when a producer's transaction is committed.
+//! TxnOffsetCommit: commits offsets that take effect when the producer's transaction commits.
 //!
-//! As with Produce, the first one of a transaction is taken only once its coordinator says that the partition
-//! of the group belongs to it (KIP-890).
+//! As with Produce, the first commit of a transaction is accepted only after the transaction coordinator confirms that
+//! the group's partition belongs to the transaction (KIP-890).
 
 use std::collections::BTreeSet;
 
@@ -28,12 +28,12 @@ use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::transaction::verification::{ASKED_MAX, TransactionalApi, ask};
 
-/// First version that names topics by their id.
+/// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 6;
 
 const VERSIONS: TransactionalApi = TransactionalApi { adds_from: 5, abortable_from: 4 };
 
-/// A producer that commits within its transaction.
+/// A producer that commits offsets in a transaction.
 #[derive(Debug)]
 pub(super) struct InTransaction {
     transactional_id: StrBytes,
@@ -93,7 +93,7 @@ fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
 }
 
 impl InTransaction {
-    /// Topics are known, and have their names.
+    /// Commits the offsets. The topics in `request` must exist and have their names resolved.
     pub(super) async fn commit(
         self,
         broker: &Broker,
@@ -128,7 +128,7 @@ impl InTransaction {
         error_response(&request, ErrorCode::CoordinatorLoadInProgress)
     }
 
-    /// Whether the partition that keeps the group belongs to the transaction.
+    /// Verifies that the group's `__consumer_offsets` partition belongs to the transaction.
     async fn verify(&self, broker: &Broker, group_id: &str) -> Result<(), ErrorCode> {
         let index = broker.groups().partition_for(group_id);
         let add = Add {
@@ -140,15 +140,15 @@ impl InTransaction {
             Ok(missing) if missing.is_empty() => Ok(()),
             Ok(_) => Err(VERSIONS.not_in_transaction(self.version)),
             Err(ErrorCode::ConcurrentTransactions) => Err(ErrorCode::ConcurrentTransactions),
-            // Clients try again, and do not look for another coordinator of the group.
+            // This error makes clients retry without looking for another group coordinator.
             Err(error) if error.is_retriable() => Err(ErrorCode::CoordinatorLoadInProgress),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Why the log would not take the commit of a producer: it has been fenced. The refusal of a write would
-/// cost all groups of the partition a reload.
+/// Returns the error if the log would reject this producer as fenced. Checking first matters because a rejected write
+/// forces a reload of all groups in the partition.
 fn refused_by_log(broker: &Broker, group_id: &str, producer: Producer) -> Option<ErrorCode> {
     let index = broker.groups().partition_for(group_id);
     let partition = broker.replicas().partition(OFFSETS_TOPIC, index)?;

@@ -1,4 +1,4 @@
-//! UnregisterBroker: a node that is gone for good is forgotten.
+//! UnregisterBroker: removes the registration of a decommissioned broker.
 
 use broker_security::context::RequestContext;
 use controller::{Command, Outcome};

@@ -1,4 +1,4 @@
-//! UpdateFeatures: the cluster agrees on other feature levels (KIP-584).
+//! UpdateFeatures: changes the cluster's finalized feature levels (KIP-584).
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use protocol_codec::messages::update_features::{
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-/// The last version whose answer names every feature.
+/// The last version whose response has per-feature results.
 const RESULTS_UNTIL: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -52,7 +52,7 @@ fn update(update: &FeatureUpdateKey) -> FeatureUpdate {
     }
 }
 
-/// Kafka's words around the reason, which concerns one feature.
+/// Wraps the error for one feature in Kafka's top-level message.
 fn of_all(error: ApiError) -> ApiError {
     let reason = error.message.unwrap_or_default();
     let message = format!(

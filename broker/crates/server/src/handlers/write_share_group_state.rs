@@ -1,4 +1,4 @@
-//! WriteShareGroupState: the leader of a partition has written down what became of records.
+//! WriteShareGroupState: a partition leader persists the delivery state of a share group's records.
 
 use broker_coordinator::share::coordinator::event::Question;
 use broker_coordinator::share::coordinator::stamp::Stamp;

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: a transaction coordinator, or an administrator who ends a hanging transaction, has
-//! leaders write how it has ended.
+//! WriteTxnMarkers: writes commit or abort markers to partitions. Sent by a transaction coordinator, or by an
+//! administrator to abort a hanging transaction.
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};

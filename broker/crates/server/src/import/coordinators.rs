@@ -1,4 +1,4 @@
-//! What the internal topics hold: groups, and transactions that have not ended.
+//! Scans the internal topics for groups and for open transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,22 +16,22 @@ use super::partitions::Found;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// What one batch of an internal topic may grow to.
+/// The maximum decompressed size of one batch of an internal topic.
 const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// `Empty` and the two `Complete` states: nothing is under way. The others are `Ongoing` (1),
-/// `PrepareCommit` (2), `PrepareAbort` (3) and `PrepareEpochFence` (7); 6 is `Dead`.
+/// The states without an open transaction: `Empty`, the two `Complete` states and `Dead` (6). The others are `Ongoing`
+/// (1), `PrepareCommit` (2), `PrepareAbort` (3) and `PrepareEpochFence` (7).
 const ENDED: [i8; 4] = [0, 4, 5, 6];
 
-/// What was found in the internal topics.
+/// The counts found in the internal topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coordinators {
-    /// Groups of any protocol, or with nothing but offsets.
+    /// Groups of any protocol, including those that only have offsets.
     pub groups: usize,
     pub transactional_ids: usize,
 }
 
-/// Why a record stops the look.
+/// An error while scanning an internal topic.
 #[derive(Debug, thiserror::Error)]
 enum LookError {
     #[error(transparent)]
@@ -64,7 +64,7 @@ pub(super) fn look(fs: &dyn Fs, found: &Found, obstacles: &mut Obstacles) -> Coo
     Coordinators { groups: groups.0.len(), transactional_ids: transactions.states.len() }
 }
 
-/// Shows key and value of every record that a client or coordinator wrote.
+/// Calls `visit` with the key and value of every non-control record.
 fn each_record(
     topic: &'static str,
     batch: &Batch,
@@ -92,7 +92,7 @@ fn each_record(
     Ok(())
 }
 
-/// The groups there are.
+/// The ids of the existing groups.
 #[derive(Debug, Default)]
 struct Groups(BTreeSet<String>);
 

@@ -1,4 +1,4 @@
-//! The directories themselves: whose they are, that nobody uses them, that Kafka stopped cleanly.
+//! Checks the directories: their cluster and node id, that they are not in use, and that Kafka shut down cleanly.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use super::{Obstacles, Source, shown};
 
 const META_PROPERTIES: &str = storage::files::meta_properties::META_PROPERTIES_FILE;
 
-/// The directories of one Kafka node, locked.
+/// The locked directories of one Kafka node.
 #[derive(Debug)]
 pub(super) struct Directories {
     pub(super) cluster_id: String,
@@ -21,7 +21,7 @@ pub(super) struct Directories {
     pub(super) log_dirs: Vec<LogDir>,
     pub(super) metadata_dir: PathBuf,
     locks: Vec<DirLock>,
-    /// Without a lock file: Kafka takes its own away when it stops.
+    /// The directories without a lock file. Kafka deletes its lock file when it stops.
     unlocked: Vec<PathBuf>,
 }
 
@@ -32,9 +32,8 @@ pub(super) struct LogDir {
 }
 
 impl Directories {
-    /// Locks and reads them. Nothing is made: a directory without a lock file is in nobody's use,
-    /// and is locked by [`Self::lock_all`].
-    /// Where Kafka `has_run`, it must have stopped cleanly.
+    /// Locks and reads the directories without creating anything. A directory without a lock file is unused, and is
+    /// locked later by [`Self::lock_all`]. If Kafka `has_run`, it must have shut down cleanly.
     pub(super) fn open(fs: &dyn Fs, source: &Source, has_run: bool) -> Result<Self, Obstacles> {
         let metadata_dir = source.metadata_dir()?.clone();
         let mut dirs = source.log_dirs.clone();
@@ -82,7 +81,7 @@ impl Directories {
         Ok(Self { cluster_id, node_id, log_dirs, metadata_dir, locks, unlocked })
     }
 
-    /// Locks what is not locked yet.
+    /// Locks the remaining directories.
     pub(super) fn lock_all(&mut self, fs: &dyn Fs) -> Result<(), Obstacles> {
         for dir in self.unlocked.drain(..) {
             self.locks.push(DirLock::acquire(fs, &dir).map_err(|error| held(&error))?);
@@ -95,7 +94,7 @@ fn held(error: &LockError) -> Obstacles {
     Obstacles::one(format!("{error} Stop Kafka first."))
 }
 
-/// Kafka's metadata is there, and ours is not.
+/// Checks that Kafka's metadata exists and that the Barnabas metadata does not.
 fn is_kafkas(fs: &dyn Fs, metadata_dir: &Path, has_run: bool) -> Result<(), Obstacles> {
     let exists = |name: &str| {
         let path = metadata_dir.join(name);
@@ -139,7 +138,7 @@ fn no_directory_id(dir: &Path) -> Obstacles {
     ))
 }
 
-/// All directories are of the same cluster and node, and of those that are asked for.
+/// Checks that all directories belong to the same, expected cluster and node, and returns those ids.
 fn one_node(
     source: &Source,
     metas: &[(&PathBuf, MetaProperties)],

@@ -1,4 +1,4 @@
-//! Where each partition lies on the disks, and whether that is what the metadata says.
+//! Locates each partition on disk and compares the result with the metadata.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use storage::inspect::survey::{FoundPartition, open_transactions, survey};
 use super::directories::{Directories, LogDir};
 use super::{Obstacles, shown};
 
-/// The partitions that are there.
+/// The partition folders found on disk.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) folders: Vec<Folder>,
-    /// Folders that no topic knows of.
+    /// Folders that belong to no topic.
     pub(super) strays: Vec<PathBuf>,
 }
 
 impl Found {
-    /// Each log directory with the number of partitions in it.
+    /// Returns each log directory with the number of partitions in it.
     pub(super) fn partitions_per_dir(&self, directories: &Directories) -> Vec<(PathBuf, usize)> {
         let count = |dir: &LogDir| self.folders.iter().filter(|f| f.directory == dir.id).count();
         directories.log_dirs.iter().map(|dir| (dir.path.clone(), count(dir))).collect()
@@ -39,7 +39,7 @@ pub(super) struct Folder {
     pub(super) directory: Uuid,
 }
 
-/// Finds the folder of every partition and has the image say where it is.
+/// Finds the folder of every partition, and updates the image's directory assignments to match.
 pub(super) fn locate(
     fs: &dyn Fs,
     directories: &Directories,
@@ -81,7 +81,7 @@ pub(super) fn locate(
     Ok(found)
 }
 
-/// Directories that the broker registered and that were not given.
+/// Returns an error for each directory that the broker registered but that was not given.
 fn directories_missing(directories: &Directories, image: &MetadataImage) -> Vec<String> {
     let given: BTreeSet<Uuid> = directories.log_dirs.iter().map(|dir| dir.id).collect();
     let registered = image.brokers.get(directories.node_id);
@@ -96,7 +96,7 @@ fn directories_missing(directories: &Directories, image: &MetadataImage) -> Vec<
     missing.map(sentence).collect()
 }
 
-/// Whether a topic knows of this folder.
+/// Returns whether the folder belongs to a partition in the metadata.
 fn belongs(image: &MetadataImage, folder: &FoundPartition) -> Result<bool, String> {
     let file = shown(&folder.path, storage::files::partition_metadata::PARTITION_METADATA_FILE);
     let Some(topic) = image.topics.by_name(&folder.partition.topic) else { return Ok(false) };
@@ -111,7 +111,7 @@ fn belongs(image: &MetadataImage, folder: &FoundPartition) -> Result<bool, Strin
     }
 }
 
-/// The directory of each partition; none lies in two.
+/// Returns the directory of each partition, and reports partitions that are in two directories.
 fn places(found: &Found, obstacles: &mut Obstacles) -> HashMap<TopicPartition, Uuid> {
     let mut places = HashMap::new();
     for folder in &found.folders {
@@ -126,7 +126,7 @@ fn places(found: &Found, obstacles: &mut Obstacles) -> HashMap<TopicPartition, U
     places
 }
 
-/// Records that set right where partitions lie.
+/// Returns the records that correct the directory assignments.
 fn moved(
     node_id: i32,
     image: &MetadataImage,

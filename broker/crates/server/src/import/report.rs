@@ -1,4 +1,4 @@
-//! What the user is told about a take-over.
+//! The import summary that is printed for the operator.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,25 +10,25 @@ use controller::import::LoweredFeature;
 
 use super::coordinators::Coordinators;
 
-/// All that a take-over takes, leaves out and leaves alone.
+/// Everything that an import includes, omits or ignores.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub cluster_id: String,
     pub node_id: i32,
-    /// Where Kafka's metadata log ends.
+    /// The end offset of Kafka's metadata log.
     pub end_offset: i64,
     /// Log directories with the number of their partitions.
     pub dirs: Vec<(PathBuf, usize)>,
     pub counts: Counts,
     pub coordinators: Coordinators,
     pub features_lowered: Vec<LoweredFeature>,
-    /// Folders that no topic knows of.
+    /// Folders that belong to no topic.
     pub strays: Vec<PathBuf>,
-    /// Snapshots of Kafka's metadata that were not whole.
+    /// Incomplete snapshots of Kafka's metadata, which were skipped.
     pub passed_over: Vec<String>,
 }
 
-/// How much of what there is.
+/// The number of each kind of item in the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     metadata_version: i16,

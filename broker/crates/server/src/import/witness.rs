@@ -1,16 +1,15 @@
-//! Notices that Kafka has run on a directory after it was taken over: what Barnabas knows is out of
-//! date then.
+//! Detects that Kafka has run on a directory after the import, which makes the Barnabas metadata stale.
 //!
-//! The file `taken-over` beside our metadata lists Kafka's metadata files as the import found them:
+//! The file `taken-over` in the Barnabas metadata folder lists Kafka's metadata files at the time of the import:
 //!
 //! ```text
 //! 1
 //! 00000000000000000000.log 104857
 //! ```
 //!
-//! The first line is the format; each other one a name and a size. A Kafka that runs writes to its
-//! metadata log twice a second, so no start of it goes unnoticed. A folder of Kafka's that is gone
-//! is nobody's to be surprised by.
+//! The first line is the format version, and each other line has a name and a size. A running Kafka appends to its
+//! metadata log twice a second, so every run is detected. If Kafka's metadata folder has been deleted, the check
+//! passes.
 
 use std::fmt::Write as _;
 use std::io;
@@ -25,7 +24,7 @@ const FORMAT: &str = "1";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const SUFFIXES: [&str; 2] = [".log", ".checkpoint"];
 
-/// Why a node must not go on with what it took over.
+/// The reason that a node must not start on imported data.
 #[derive(Debug, thiserror::Error)]
 pub enum WitnessError {
     #[error(
@@ -40,11 +39,11 @@ pub enum WitnessError {
     Io { path: PathBuf, source: io::Error },
 }
 
-/// What the file says of Kafka's metadata as it is now.
+/// Returns the file contents for the current state of Kafka's metadata.
 pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
     let kafkas = metadata_dir.join(KAFKA_METADATA_FOLDER);
     let mut text = format!("{FORMAT}\n");
-    // Before its first start an older Kafka has no such folder.
+    // An older Kafka creates this folder only at its first startup.
     let entries = if fs.exists(&kafkas)? { fs.list(&kafkas)? } else { Vec::new() };
     for entry in entries {
         if SUFFIXES.iter().any(|suffix| entry.name.ends_with(suffix)) {
@@ -56,10 +55,10 @@ pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Whether Kafka's metadata is still what was taken over. True of a node that took over nothing.
+/// Checks that Kafka's metadata is unchanged since the import. Succeeds if there was no import.
 ///
 /// # Errors
-/// [`WitnessError`].
+/// Kafka has run, or the file is unreadable or has a newer format.
 pub fn check(fs: &dyn Fs, metadata_dir: &Path) -> Result<(), WitnessError> {
     let path = metadata_dir.join(METADATA_FOLDER).join(WITNESS_FILE);
     let io = |source| WitnessError::Io { path: path.clone(), source };

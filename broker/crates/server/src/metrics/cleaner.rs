@@ -1,9 +1,9 @@
-//! The gauges of the log cleaner, by the names that Kafka's have in most exporters.
+//! Log cleaner gauges, under the names that most exporters use for Kafka's.
 
 use broker_common::prometheus::exposition::Exposition;
 use storage::CleanerStatus;
 
-/// Writes what the cleaners tell of themselves.
+/// Writes the log cleaner's gauges.
 pub fn collect(status: &CleanerStatus, out: &mut Exposition) {
     for (name, help, value) in [
         (

@@ -1,8 +1,8 @@
-//! The gauges of the metadata quorum and of what it decides, by Kafka's names.
+//! Controller and metadata quorum gauges, under Kafka's names.
 
 use broker_common::prometheus::exposition::Exposition;
 
-/// The state of the metadata, as the active controller sees it.
+/// Cluster-wide gauges from the metadata image.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ControllerGauges {
     pub is_active: bool,
@@ -12,23 +12,24 @@ pub struct ControllerGauges {
     pub topic_config_bytes: usize,
     pub group_config_bytes: usize,
     pub delegation_token_bytes: usize,
-    /// Partitions that are not led by their first replica.
+    /// Partitions that are not led by their preferred replica.
     pub preferred_replica_imbalance: usize,
     pub active_brokers: usize,
     pub fenced_brokers: usize,
     pub last_applied_offset: i64,
 }
 
-/// The metadata quorum, as a node sees it.
+/// This node's view of the metadata quorum.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RaftGauges {
-    /// -1: none.
+    /// -1 if there is no leader.
     pub leader: i32,
     pub epoch: i32,
     pub high_watermark: i64,
 }
 
 impl ControllerGauges {
+    /// Writes the controller gauges.
     pub fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             (
@@ -83,6 +84,7 @@ impl ControllerGauges {
 }
 
 impl RaftGauges {
+    /// Writes the quorum gauges.
     pub fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             (

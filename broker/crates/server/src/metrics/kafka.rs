@@ -1,5 +1,5 @@
-//! The gauges of Kafka's subsystems, by their usual names. Those who own the values fill in the
-//! structs here; the names stay in one place.
+//! Gauges of Kafka's subsystems under their usual names. The owners of the values fill in these structs, so that all
+//! names are defined in one module.
 
 use broker_common::prometheus::exposition::Exposition;
 
@@ -8,23 +8,23 @@ use broker_common::prometheus::exposition::Exposition;
 pub struct PartitionGauges<'a> {
     pub topic: &'a str,
     pub partition: i32,
-    /// -1: none.
+    /// -1 if there is no leader.
     pub leader: i32,
-    /// The replica that should lead.
+    /// The first replica in the assignment.
     pub preferred_leader: i32,
     pub replicas: usize,
     pub in_sync_replicas: usize,
     pub min_in_sync_replicas: usize,
-    /// Bytes of its log.
+    /// The log size in bytes.
     pub size: u64,
     pub log_start_offset: i64,
     pub log_end_offset: i64,
-    /// Where consumers can read to.
+    /// The offset up to which consumers can read.
     pub high_watermark: i64,
     pub segments: usize,
 }
 
-/// What the replica manager has in sum.
+/// Totals over all local replicas.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ReplicaManagerGauges {
     pub partitions: usize,
@@ -34,25 +34,25 @@ pub struct ReplicaManagerGauges {
     pub under_min_isr: usize,
     pub at_min_isr: usize,
     pub reassigning: usize,
-    /// Partitions led with a transaction that should have ended long ago.
+    /// Leader partitions with a transaction that should have ended long ago.
     pub late_transactions: usize,
-    /// Committed records that the replica lacks which is furthest behind its leader.
+    /// The largest number of committed records that any local follower lacks.
     pub max_lag: i64,
     pub producer_ids: usize,
     pub offline_log_directories: usize,
     pub hung_log_directories: usize,
-    /// Sealed files that the scrub found damaged.
+    /// Sealed files that the scrub found to be corrupt.
     pub damaged_files: usize,
 }
 
-/// What a group committed for one partition.
+/// A group's committed offset for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct GroupOffset<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub partition: i32,
     pub committed_offset: i64,
-    /// Records after it; `None` if the partition is not known.
+    /// The records after the committed offset, or `None` if the partition has no local replica.
     pub lag: Option<i64>,
 }
 
@@ -63,7 +63,7 @@ pub struct ListenerGauges<'a> {
     pub connections: usize,
 }
 
-/// When somebody has to renew the certificate of a listener. Kafka has no such metric.
+/// Writes the days until a listener's certificate expires. Kafka has no such metric.
 pub fn certificate(out: &mut Exposition, listener: &str, days_left: i64) {
     let help = "Days until the certificate of a listener expires.";
     out.gauge("barnabas_certificate_days_left", help, &[("listener", listener)], days_left as f64);
@@ -130,13 +130,13 @@ impl PartitionGauges<'_> {
     }
 }
 
-/// How many partitions a topic has.
+/// Writes a topic's partition count.
 pub fn topic_partitions(out: &mut Exposition, topic: &str, partitions: usize) {
     let help = "Partitions of the topic.";
     out.gauge("kafka_topic_partitions", help, &[("topic", topic)], partitions as f64);
 }
 
-/// The brokers there are, by id and `host:port`.
+/// Writes the brokers, given as id and `host:port`.
 pub fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32, &'a str)>) {
     let mut count = 0.0;
     for (id, address) in brokers {
@@ -148,6 +148,7 @@ pub fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32,
 }
 
 impl ReplicaManagerGauges {
+    /// Writes the replica manager gauges.
     pub fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             ("kafka_server_replicamanager_partitioncount", "Partitions hosted.", self.partitions),
@@ -218,7 +219,7 @@ impl ReplicaManagerGauges {
     }
 }
 
-/// How often the ISRs of partitions that are led here have changed.
+/// Writes the ISR shrink and expand counts of the partitions that this broker leads.
 pub fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
     for (name, help, value) in [
         ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks.", shrinks),
@@ -259,26 +260,27 @@ impl GroupOffset<'_> {
     }
 }
 
-/// Members of a group.
+/// Writes a group's member count.
 pub fn group_members(out: &mut Exposition, group: &str, members: usize) {
     let help = "Members of the group.";
     out.gauge("kafka_consumergroup_members", help, &[("consumergroup", group)], members as f64);
 }
 
-/// The lag of a group in a topic, over all partitions.
+/// Writes a group's lag for a topic, summed over its partitions.
 pub fn group_lag_sum(out: &mut Exposition, group: &str, topic: &str, lag: i64) {
     let labels = [("consumergroup", group), ("topic", topic)];
     let help = "Readable records after the committed offsets, summed over all partitions.";
     out.gauge("kafka_consumergroup_lag_sum", help, &labels, lag as f64);
 }
 
-/// How many transactional ids have a transaction in a state (`Ongoing`, `CompleteCommit`, ...).
+/// Writes the number of transactional ids in a state such as `Ongoing` or `CompleteCommit`.
 pub fn transactional_ids(out: &mut Exposition, state: &str, count: usize) {
     let help = "Transactional ids that this broker coordinates, by transaction state.";
     out.gauge("barnabas_transactional_ids", help, &[("state", state)], count as f64);
 }
 
 impl ListenerGauges<'_> {
+    /// Writes the listener's connection count.
     pub fn collect(&self, out: &mut Exposition) {
         let name = "kafka_server_socket_server_metrics_connection_count";
         let labels = [("listener", self.listener)];

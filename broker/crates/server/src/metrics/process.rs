@@ -1,4 +1,4 @@
-//! What every Prometheus client tells of its process, from `/proc/self`.
+//! The standard Prometheus process metrics, from `/proc/self`.
 
 use std::fs;
 
@@ -30,7 +30,7 @@ pub(super) fn collect(out: &mut Exposition) {
 
 fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the process may hold anything; what follows the last parenthesis is regular.
+    // The process name can contain any character, so parse only after the last parenthesis.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_ascii_whitespace().skip(11);
     let user: f64 = fields.next()?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! Requests: how many of each API and version, how long they took, and which errors they met.
+//! Request metrics: counts by API and version, latency and error codes.
 
 use std::array;
 use std::sync::OnceLock;
@@ -11,17 +11,16 @@ use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 use protocol_codec::error_code::ErrorCode;
 
-/// API keys below this are counted; Kafka 4.4's largest is 94. What the nodes of the quorum say to
-/// each other is not.
+/// API keys below this are counted. Kafka 4.4's largest is 94. The internal quorum APIs are not counted.
 const APIS_MAX: usize = 128;
 
-/// Versions below this are counted one by one, later ones with the last.
+/// Versions below this are counted individually. Higher ones share the last slot.
 const VERSIONS_MAX: usize = 24;
 
-/// Error codes below this are counted one by one. Code -1 (UNKNOWN_SERVER_ERROR) has the last place.
+/// Error codes below this are counted individually. Code -1 (`UNKNOWN_SERVER_ERROR`) uses the last slot.
 const ERRORS_MAX: usize = 160;
 
-/// Quantiles cover the last one to two of these, as Kafka's cover about five minutes.
+/// Quantiles cover the last one to two windows. Kafka's cover about five minutes.
 const WINDOW: Duration = Duration::from_secs(300);
 
 const QUANTILES: [(&str, f64); 6] = [
@@ -33,7 +32,7 @@ const QUANTILES: [(&str, f64); 6] = [
     ("0.999", 0.999),
 ];
 
-/// Bounds of the buckets of our own histogram, in microseconds and as they are written (seconds).
+/// The bucket bounds of the Barnabas histogram: the label in seconds and the value in microseconds.
 const BOUNDS: [(&str, u64); 13] = [
     ("0.0001", 100),
     ("0.00025", 250),
@@ -50,7 +49,7 @@ const BOUNDS: [(&str, u64); 13] = [
     ("30", 30_000_000),
 ];
 
-/// Counters of all APIs. An API takes memory from its first request on.
+/// The request metrics of all APIs. An API's counters are allocated at its first request.
 pub struct RequestMetrics {
     apis: [OnceLock<Box<ApiMetrics>>; APIS_MAX],
 }
@@ -62,12 +61,12 @@ struct ApiMetrics {
     window: Mutex<Window>,
 }
 
-/// Earlier counts, so that quantiles tell of now and not of last week.
+/// Earlier snapshots, so that quantiles cover only recent requests.
 #[derive(Default)]
 struct Window {
-    /// What quantiles are counted from.
+    /// The baseline for the quantiles.
     older: Counts,
-    /// What takes its place next, and since when it waits.
+    /// The next baseline and the time at which it was taken.
     newer: Option<(Instant, Counts)>,
 }
 
@@ -84,7 +83,7 @@ impl std::fmt::Debug for RequestMetrics {
 }
 
 impl RequestMetrics {
-    /// Counts a request that was answered `total_time` after it had been read.
+    /// Counts a request that completed `total_time` after it was read.
     pub fn record(&self, api: ApiKey, version: i16, total_time: Duration) {
         let Some(metrics) = self.api(api) else { return };
         let version = usize::try_from(version).unwrap_or(0).min(VERSIONS_MAX - 1);
@@ -92,8 +91,7 @@ impl RequestMetrics {
         metrics.total_time.record(total_time);
     }
 
-    /// Counts `times` parts of an answer that carried `error`. Kafka counts every topic or
-    /// partition of an answer, and NONE too.
+    /// Counts `times` occurrences of `error` in a response. Kafka counts each topic or partition, including `NONE`.
     pub fn record_errors(&self, api: ApiKey, error: ErrorCode, times: u64) {
         let Some(metrics) = self.api(api) else { return };
         let place = usize::try_from(error.code()).unwrap_or(ERRORS_MAX).min(ERRORS_MAX - 1);
@@ -115,7 +113,7 @@ impl RequestMetrics {
     }
 }
 
-/// Kafka's metrics tell fetches of consumers from those of followers; all are of consumers here.
+/// Kafka's metrics distinguish consumer fetches from follower fetches. Here all count as consumer fetches.
 fn request_name(api: ApiKey) -> &'static str {
     if api == ApiKey::Fetch { "FetchConsumer" } else { api.name() }
 }
@@ -179,7 +177,7 @@ impl ApiMetrics {
 }
 
 impl Window {
-    /// What was counted within the window that ends now.
+    /// Returns the values recorded in the window that ends now.
     fn advance(&mut self, now: Instant, counts: &Counts) -> Counts {
         match &self.newer {
             Some((since, _)) if now.saturating_duration_since(*since) < WINDOW => {}
@@ -193,7 +191,7 @@ impl Window {
     }
 }
 
-/// The places that have counted something, and how much.
+/// Returns the index and value of each non-zero counter.
 fn counted(counters: &[AtomicU64]) -> impl Iterator<Item = (usize, u64)> {
     let values = counters.iter().map(|counter| counter.load(Relaxed)).enumerate();
     values.filter(|(_, count)| *count > 0)

@@ -1,12 +1,11 @@
-//! What members of share groups say of records, and who fetches, by the names that the JMX exporter gives Kafka's
-//! metrics.
+//! Share group acknowledgement and session metrics, under the JMX exporter names of Kafka's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
 
-/// Records by what was said of them. Of those that are not there nobody says anything.
+/// Acknowledged records by acknowledgement type. Gaps are not counted.
 #[derive(Debug, Default)]
 pub struct ShareMetrics {
     accepted: AtomicU64,
@@ -16,7 +15,7 @@ pub struct ShareMetrics {
 }
 
 impl ShareMetrics {
-    /// A partition's leader has taken this down.
+    /// Counts acknowledgements that a partition leader has applied.
     pub fn acknowledged(&self, acks: &[Ack]) {
         for ack in acks {
             let counter = match ack.kind {
@@ -45,7 +44,7 @@ impl ShareMetrics {
     }
 }
 
-/// How many members of share groups fetch here.
+/// Writes the number of share sessions.
 pub fn sessions(out: &mut Exposition, sessions: usize) {
     let help = "Share sessions on this node.";
     out.gauge("kafka_server_sharesessioncache_sharesessionscount", help, &[], sessions as f64);

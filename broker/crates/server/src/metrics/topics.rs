@@ -1,13 +1,13 @@
-//! Traffic by topic, and of all topics together.
+//! Traffic counters per topic and for the whole broker.
 //!
-//! The counters of a topic belong to its replicas: counting looks nothing up, and a deleted topic
-//! takes them along. The sums keep what it counted.
+//! A topic's counters are owned by its replicas, so counting needs no lookup and they are dropped with the topic. The
+//! broker totals keep its counts.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use broker_common::prometheus::exposition::{Exposition, Labels};
 
-/// Counters of one topic, or of all.
+/// The counters of one topic, or the broker totals.
 #[derive(Debug, Default)]
 pub struct TopicCounters {
     messages_in: AtomicU64,
@@ -20,14 +20,14 @@ pub struct TopicCounters {
     failed_fetch_requests: AtomicU64,
 }
 
-/// What is counted of every topic, and the counters of all together.
+/// Updates a topic's counters together with the broker totals.
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
     all: TopicCounters,
 }
 
 impl TopicMetrics {
-    /// A batch of `messages` records in `bytes` bytes was appended.
+    /// Counts an appended batch with `messages` records and `bytes` bytes.
     pub fn produced(&self, topic: &TopicCounters, messages: u64, bytes: u64) {
         for counters in [&self.all, topic] {
             counters.produce_requests.fetch_add(1, Relaxed);
@@ -36,7 +36,7 @@ impl TopicMetrics {
         }
     }
 
-    /// A batch of `bytes` bytes was not appended.
+    /// Counts a rejected batch of `bytes` bytes.
     pub fn produce_failed(&self, topic: Option<&TopicCounters>, bytes: u64) {
         for counters in [Some(&self.all), topic].into_iter().flatten() {
             counters.produce_requests.fetch_add(1, Relaxed);
@@ -45,7 +45,7 @@ impl TopicMetrics {
         }
     }
 
-    /// `bytes` bytes of a topic's records were put into the answer to a fetch.
+    /// Counts `bytes` bytes of a topic's records in a fetch response.
     pub fn fetched(&self, topic: &TopicCounters, bytes: u64) {
         for counters in [&self.all, topic] {
             counters.fetch_requests.fetch_add(1, Relaxed);
@@ -53,7 +53,7 @@ impl TopicMetrics {
         }
     }
 
-    /// A fetch of a topic failed.
+    /// Counts a failed fetch.
     pub fn fetch_failed(&self, topic: Option<&TopicCounters>) {
         for counters in [Some(&self.all), topic].into_iter().flatten() {
             counters.fetch_requests.fetch_add(1, Relaxed);
@@ -61,7 +61,7 @@ impl TopicMetrics {
         }
     }
 
-    /// Records and bytes in, and bytes out, since the start.
+    /// Returns the total records in, bytes in and bytes out since startup.
     pub fn traffic(&self) -> [u64; 3] {
         [&self.all.messages_in, &self.all.bytes_in, &self.all.bytes_out]
             .map(|one| one.load(Relaxed))

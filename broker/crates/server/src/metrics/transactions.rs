@@ -1,9 +1,10 @@
-//! Transactions that ended, as their coordinator counts them, and those that readers wait for.
+//! Metrics for completed transactions and for transactions that block consumers.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use broker_common::prometheus::exposition::Exposition;
 
+/// The transaction counters of this broker.
 #[derive(Debug, Default)]
 pub struct TransactionMetrics {
     committed: AtomicU64,
@@ -12,7 +13,7 @@ pub struct TransactionMetrics {
 }
 
 impl TransactionMetrics {
-    /// All partitions of a transaction know how it has ended.
+    /// Counts a transaction whose markers have all been written.
     pub fn ended(&self, committed: bool) {
         let counter = if committed { &self.committed } else { &self.aborted };
         counter.fetch_add(1, Relaxed);

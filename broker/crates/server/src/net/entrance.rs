@@ -1,5 +1,4 @@
-//! What a connection has to pass before its first request is read: the TLS handshake, where its listener has
-//! one.
+//! Sets up an accepted connection before its first request, with a TLS handshake if the listener uses TLS.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use broker_transport::tls::TlsStream;
 use broker_transport::tls::handshake::{HandshakeError, Handshakes};
 use tokio::net::TcpStream;
 
-/// The entrance of one listener.
+/// Performs the connection setup for one listener.
 #[derive(Debug)]
 pub struct Entrance {
     pub info: ListenerInfo,
@@ -31,7 +30,7 @@ pub struct Entrance {
 }
 
 impl Entrance {
-    /// `tls` is there if the listener's protocol has it.
+    /// Creates an acceptor. `tls` must be set if the listener's protocol uses TLS.
     pub fn new(
         info: ListenerInfo,
         tls: Option<Arc<ServerTls>>,
@@ -45,12 +44,12 @@ impl Entrance {
         Self { info, tls, authenticator, logins, handshakes: Handshakes::default() }
     }
 
-    /// Who knows whom SASL lets in.
+    /// Returns the SASL authenticator.
     pub fn authenticator(&self) -> &Arc<Authenticator> {
         &self.authenticator
     }
 
-    /// Lets a connection in, and notes who it is if a certificate says so. Why one is refused is logged.
+    /// Sets up a connection and records the principal from its certificate, if any. Logs a failure and returns `None`.
     pub async fn pass(
         &self,
         socket: TcpStream,
@@ -71,7 +70,10 @@ impl Entrance {
         }
     }
 
-    /// Encrypts a connection, if this listener's are, and says who it is if a certificate decides that.
+    /// Performs the TLS handshake if the listener uses TLS. On an SSL listener it also returns the principal.
+    ///
+    /// # Errors
+    /// The handshake fails, or the certificate cannot be mapped to a principal.
     pub async fn secure(
         &self,
         socket: TcpStream,
@@ -99,7 +101,7 @@ impl Entrance {
         let stream = accepting.await?;
         let principal = match self.info.protocol {
             SecurityProtocol::Ssl => Some(tls.principal(stream.peer_certificates())?),
-            // There it is who logs in afterwards.
+            // On SASL_SSL, the principal comes from SASL.
             _ => None,
         };
         Ok((Transport::Tls(Box::new(stream)), principal))
@@ -108,7 +110,7 @@ impl Entrance {
     fn report(&self, peer: IpAddr, error: &HandshakeError) {
         let listener = &self.info.name;
         if error.is_of_peer() {
-            // Without the port, so that the same again is counted and not said.
+            // Omit the port, so that repeats are counted instead of logged.
             repeats::about(Client { principal: Principal::anonymous(), host: peer }, || {
                 tracing::warn!(%listener, %peer, "Closing connection: {error}");
             });

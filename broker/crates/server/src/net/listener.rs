@@ -1,4 +1,4 @@
-//! Listening sockets and the loop that accepts connections.
+//! Listening sockets and the accept loop.
 
 use std::future::poll_fn;
 use std::io;
@@ -16,11 +16,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::entrance::Entrance;
 
-/// Connections that the kernel keeps for us until they are accepted. Kafka's default of 50 drops
-/// connections when many clients reconnect at once.
+/// The minimum accept backlog. Kafka's default of 50 drops connections when many clients reconnect at once.
 const BACKLOG_MIN: i32 = 4096;
 
-/// Why a listener cannot be opened.
+/// The reason why a listener cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     #[error("the host {host} of listener {listener} cannot be resolved: {error}")]
@@ -32,13 +31,13 @@ pub enum BindError {
     InUse { listener: String, host: String, port: u16 },
     #[error("listener {listener} cannot listen on {address}: {error}")]
     Bind { listener: String, address: SocketAddr, error: io::Error },
-    /// Another process has bound the same address and was quicker.
+    /// Another process bound the same address and started listening first.
     #[error("listener {listener} cannot accept connections on {address:?}: {error}")]
     Listen { listener: String, address: Option<SocketAddr>, error: io::Error },
 }
 
-/// One listener whose addresses are taken. Until it is opened whoever connects is refused at once, and
-/// turns to another broker instead of waiting for this one.
+/// A listener that is bound but not listening yet. Connections are refused, so clients try another broker instead of
+/// waiting.
 #[derive(Debug)]
 pub struct BoundListener {
     pub info: ListenerInfo,
@@ -48,7 +47,7 @@ pub struct BoundListener {
     sockets: Vec<Socket>,
 }
 
-/// One listener with its sockets, bound and listening.
+/// A listener whose sockets accept connections.
 #[derive(Debug)]
 pub struct Listener {
     pub(crate) entrance: Arc<Entrance>,
@@ -56,8 +55,11 @@ pub struct Listener {
 }
 
 impl BoundListener {
-    /// Binds a listener. An empty host means every address; `localhost` means 127.0.0.1 and ::1,
-    /// because clients resolve it to either.
+    /// Binds a listener. An empty host binds all interfaces. `localhost` binds both 127.0.0.1 and ::1, because clients
+    /// may resolve it to either.
+    ///
+    /// # Errors
+    /// The host cannot be resolved, or the address cannot be bound.
     pub fn bind(
         kind: ListenerKind,
         protocol: SecurityProtocol,
@@ -73,7 +75,7 @@ impl BoundListener {
             let address = SocketAddr::new(ip, bound_port);
             match bind(address) {
                 Ok(socket) => {
-                    // Port 0 is chosen once and then the same for all addresses.
+                    // Port 0 is resolved once and reused for all addresses.
                     bound_port = local_address(&socket).map_or(bound_port, |local| local.port());
                     sockets.push(socket);
                 }
@@ -92,12 +94,15 @@ impl BoundListener {
         Ok(Self { info, port: bound_port, tls, backlog, sockets })
     }
 
-    /// The addresses that are bound.
+    /// Returns the bound addresses.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.sockets.iter().filter_map(local_address).collect()
     }
 
-    /// Lets connections come from now on. Must run within the runtime.
+    /// Starts listening. This must be called within the Tokio runtime.
+    ///
+    /// # Errors
+    /// `listen` fails on a socket.
     pub fn open(
         self,
         authenticator: &Arc<Authenticator>,
@@ -117,8 +122,11 @@ impl BoundListener {
 }
 
 impl Listener {
-    /// The next connection of any and what it has to pass, for who answers by himself before there is a
-    /// broker.
+    /// Accepts the next connection on any of `listeners` and returns it with its acceptor. This is used before the
+    /// broker has started.
+    ///
+    /// # Errors
+    /// `accept` fails.
     pub async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Entrance>)> {
         poll_fn(|cx| {
             for listener in listeners {
@@ -135,15 +143,15 @@ impl Listener {
     }
 }
 
-/// What the kernel is asked for, of which it gives as much as `net.core.somaxconn` allows.
+/// Returns the backlog to request. The kernel caps it at `net.core.somaxconn`.
 fn queue_length(configured: i32) -> i32 {
     configured.max(BACKLOG_MIN)
 }
 
-/// The addresses of a host, and whether each must work.
+/// Returns the addresses to bind for a host, each with whether binding it must succeed.
 fn addresses(listener: &str, host: &str) -> Result<Vec<(IpAddr, bool)>, BindError> {
     if host.is_empty() {
-        // One dual-stack socket; where IPv6 is switched off, IPv4 alone.
+        // Use one dual-stack socket, or IPv4 only if IPv6 is disabled.
         let v6_works = Socket::new(Domain::IPV6, Type::STREAM, None).is_ok();
         let any: IpAddr =
             if v6_works { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
@@ -159,7 +167,7 @@ fn addresses(listener: &str, host: &str) -> Result<Vec<(IpAddr, bool)>, BindErro
     })?;
     let mut addresses: Vec<(IpAddr, bool)> = resolved.map(|address| (address.ip(), true)).collect();
     addresses.dedup();
-    // As Kafka does: the first address of a name.
+    // Like Kafka, bind only the first address of a name.
     addresses.truncate(1);
     Ok(addresses)
 }

@@ -1,7 +1,6 @@
-//! How many connections there may be: `max.connections`, `max.connections.per.ip` and its
-//! overrides.
+//! Connection limits: `max.connections`, `max.connections.per.ip` and its overrides.
 //!
-//! All limits can change while the broker runs; they hold for connections that come later.
+//! The limits can change at runtime, and then apply to new connections.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -12,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::TooManyConnections;
 
-/// The limits of connections.
+/// The limits on open connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     pub max_connections: usize,
@@ -32,11 +31,11 @@ struct State {
     open: usize,
     open_by_ip: HashMap<IpAddr, usize>,
     open_by_listener: BTreeMap<Arc<str>, usize>,
-    /// Those on which nobody has logged in yet.
+    /// The connections that have not authenticated yet.
     strangers_by_ip: HashMap<IpAddr, usize>,
 }
 
-/// One counted connection; given back on drop.
+/// Counts one connection until it is dropped.
 #[derive(Debug)]
 pub struct ConnectionPermit {
     counted_in: Arc<OpenConnections>,
@@ -53,6 +52,7 @@ impl Default for ConnectionLimits {
 }
 
 impl OpenConnections {
+    /// Creates a counter with no open connections.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let state = State {
             limits,
@@ -64,22 +64,26 @@ impl OpenConnections {
         Arc::new(Self { state: Mutex::new(state) })
     }
 
+    /// Replaces the limits for new connections.
     pub fn set_limits(&self, limits: ConnectionLimits) {
         self.state.lock().limits = limits;
     }
 
-    /// How many connections are open.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.state.lock().open
     }
 
-    /// How many connections each listener has that ever had one.
+    /// Returns the number of open connections of each listener that has ever had one.
     pub fn open_by_listener(&self) -> BTreeMap<Arc<str>, usize> {
         self.state.lock().open_by_listener.clone()
     }
 
-    /// Counts a new connection, unless that would be one too many. It is a stranger's until
-    /// [`ConnectionPermit::known`], and of those its address may have `strangers_max`.
+    /// Admits a new connection. It counts as unauthenticated until [`ConnectionPermit::mark_authenticated`], and one
+    /// address may have at most `unauth_max` such connections.
+    ///
+    /// # Errors
+    /// A limit is reached.
     pub fn admit(
         self: &Arc<Self>,
         ip: IpAddr,
@@ -117,7 +121,7 @@ impl OpenConnections {
 }
 
 impl ConnectionPermit {
-    /// Somebody has logged in, or the listener asks nobody to.
+    /// Records that the client has authenticated, or that the listener does not require it.
     pub fn known(&self) {
         self.leave_strangers(&mut self.counted_in.state.lock());
     }
@@ -185,7 +189,7 @@ mod tests {
         first.known();
         first.known();
         let _third = connections.admit(a, &l, 2).unwrap();
-        // One that is known takes no stranger's place with it.
+        // Closing an authenticated connection does not free an unauthenticated slot.
         drop(first);
         assert_eq!(connections.admit(a, &l, 2).unwrap_err(), TooManyConnections::Strangers(2));
     }

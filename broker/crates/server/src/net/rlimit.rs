@@ -1,27 +1,24 @@
-//! The process's limit of open files, raised as far as it goes.
+//! Raises the open file limit and divides it between connections and files.
 //!
-//! Shells hand out 1,024 by default although the hard limit is far higher. Three quarters of the
-//! descriptors are for connections, the last of them for those of other nodes: without these the
-//! cluster falls apart while clients merely wait. A quarter is for files: segments keep theirs open
-//! within [`segment_files_max`], the rest of the quarter is for what is opened and closed in passing.
+//! The default soft limit is often 1,024, far below the hard limit. Connections get three quarters of the descriptors.
+//! The last of those are reserved for other nodes, because the cluster fails without them, whereas clients only wait.
+//! Files get the remaining quarter: up to [`segment_files_max`] for segments, and the rest for short-lived files.
 
 use std::os::fd::RawFd;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Descriptors for files that are opened and closed in passing: directories that are synced,
-/// indexes and checkpoints that are written, by some threads at a time.
+/// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes.
 const PASSING_FILES: u64 = 32;
 
-/// With fewer files, and readers of several partitions, every access would open one.
+/// With fewer open segment files, readers of several partitions would reopen one on every access.
 const SEGMENT_FILES_MIN: u64 = 16;
 
-/// As many partitions are hardly written at the same time, and each file costs the kernel about a
-/// kilobyte.
+/// More partitions than this are rarely written at the same time, and each open file costs the kernel about 1 KiB.
 const SEGMENT_FILES_MAX: u64 = 8192;
 
-/// Raises the soft limit of open files to the hard one. Returns the limit that holds now; `None`
-/// when there is none. A failure leaves the limit as it was.
+/// Raises the soft limit of open files to the hard limit, and returns the resulting limit, or `None` if it is
+/// unlimited. A failure is logged and leaves the limit unchanged.
 pub fn raise_open_files() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
@@ -35,22 +32,22 @@ pub fn raise_open_files() -> Option<u64> {
     limit.current
 }
 
-/// For whom descriptors are left when this one has been given out. The kernel gives out the lowest
-/// number that is free, so a high one means that all below it are in use.
+/// The uses for which file descriptors remain. The kernel allocates the lowest free number, so a high descriptor means
+/// that all lower ones are in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// Everybody.
+    /// All connections are accepted.
     Plenty,
-    /// Everybody, but no address may have more than so many connections that nobody has logged in on.
+    /// All listeners accept connections, but unauthenticated ones are limited per address.
     Few { strangers_max: usize },
-    /// The listeners of other nodes, and files.
+    /// Only connections from other nodes are accepted.
     ForNodes,
-    /// Files alone: a log that cannot open its next segment fails its producers, one that cannot open
-    /// what it has to sync goes offline.
+    /// No connections are accepted. Without descriptors, a log fails its producers on a segment roll and goes offline
+    /// on an fsync.
     ForFiles,
 }
 
-/// What is left beyond a connection with this descriptor.
+/// Returns the headroom that remains after `descriptor` was allocated.
 pub fn left_beyond(descriptor: RawFd) -> Left {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(Left::Plenty, |limit| left_of(limit, descriptor))
@@ -69,7 +66,7 @@ fn left_of(limit: u64, descriptor: RawFd) -> Left {
     }
 }
 
-/// How many files segments may keep open.
+/// Returns how many segment files may be open at a time.
 pub fn segment_files_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(segment_files_of(limit)).unwrap_or(usize::MAX)

@@ -1,4 +1,4 @@
-//! The network as a stranger sees it: a raw client against a node in this process.
+//! Tests of the network layer, with a raw client and an in-process node.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -24,7 +24,7 @@ fn encoded<R: Request>(version: i16, correlation_id: i32, request: &R) -> BytesM
     encode_request(buf, version, correlation_id, Some("test"), request).unwrap().buf
 }
 
-/// One answer: its correlation id and all that follows it.
+/// Reads one response and returns its correlation ID and the remaining bytes.
 async fn answer(stream: &mut TcpStream) -> io::Result<(i32, Vec<u8>)> {
     let len = usize::try_from(stream.read_i32().await?).unwrap();
     let correlation_id = stream.read_i32().await?;
@@ -90,13 +90,13 @@ async fn pipelined_requests_are_answered_in_order() {
     for correlation_id in 0..200 {
         let frame = match correlation_id % 4 {
             0 | 1 => encoded(9, correlation_id, &produce_request("t", -1)),
-            // Sees what was produced before, so it never waits.
+            // The fetch sees the earlier records, so it never waits.
             2 => encoded(11, correlation_id, &fetch_request("t", 0, 60_000)),
             _ => encoded(4, correlation_id, &metadata::Request::default()),
         };
         sent.extend_from_slice(&frame);
     }
-    // In pieces that end anywhere.
+    // Split the bytes at arbitrary positions.
     for piece in sent.chunks(777) {
         stream.write_all(piece).await.unwrap();
     }
@@ -112,7 +112,7 @@ async fn pipelined_requests_are_answered_in_order() {
     node.stop().await;
 }
 
-/// librdkafka writes three after a Metadata request for all topics.
+/// librdkafka sends three extra bytes after a Metadata request for all topics.
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_after_the_end_of_a_request_are_ignored() {
     let node = TestNode::start(&[]).await;
@@ -145,7 +145,7 @@ async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
         stream.write_all(&frame).await.unwrap();
         answer(&mut stream).await.unwrap();
     }
-    // Each answer is about 150 KB; the requests stop being taken long before a thousand.
+    // Each response is about 150 KB, so the broker stops reading long before the thousandth request.
     let mut sent = 0;
     let mut partial = BytesMut::new();
     let stopped = loop {
@@ -163,7 +163,7 @@ async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
         }
     };
     assert!(stopped, "the broker read {sent} requests although no response was read");
-    // One request may have been cut: it is finished while the answers are read.
+    // The last request may be partly written. Finish it while reading the responses.
     let (mut reader, mut writer) = stream.into_split();
     let rest = tokio::spawn(async move {
         writer.write_all_buf(&mut partial).await.unwrap();
@@ -232,14 +232,14 @@ async fn a_request_that_waits_does_not_hold_up_the_stop() {
     assert!(stopped.is_ok());
 }
 
-/// Else one user who comes and goes could take all sockets.
+/// Otherwise one client that keeps reconnecting could exhaust the sockets.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_waits_for_others_ends_when_its_client_closes() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
     let waiting = encoded(11, 5, &fetch_request("t", 0, i32::MAX));
-    // Nothing behind it, a frame that has begun, one that is not read before the first is answered.
+    // The long poll is followed by nothing, by a partial frame, or by a blocked request.
     for behind in [&[][..], &1000_u32.to_be_bytes(), &waiting] {
         let mut stream = TcpStream::connect(node.address()).await.unwrap();
         stream.write_all(&waiting).await.unwrap();
@@ -263,7 +263,7 @@ async fn what_was_sent_behind_a_request_that_waits_counts_though_its_client_has_
     is_waiting(&node).await;
     sender.write_all(&encoded(9, 6, &produce_request("t", 0))).await.unwrap();
     drop(sender);
-    // It has an answer once there is a record.
+    // This fetch completes only if the record was written.
     stream.write_all(&encoded(11, 7, &fetch_request("t", 0, i32::MAX))).await.unwrap();
     let answered = tokio::time::timeout(Duration::from_secs(60), answer(&mut stream)).await;
     assert_eq!(answered.unwrap().unwrap().0, 7);
@@ -279,7 +279,7 @@ async fn a_request_that_trickles_in_is_given_its_time_once() {
     tokio::task::yield_now().await;
     tokio::time::pause();
     for _ in 0..10 {
-        // A broken pipe is what is waited for.
+        // The write is expected to fail eventually.
         let _ = stream.write_all(&[0]).await;
         tokio::time::sleep(Duration::from_secs(10)).await;
     }
@@ -313,7 +313,7 @@ async fn who_has_not_logged_in_takes_no_memory_of_others() {
     node.stop().await;
 }
 
-/// One request waits, and holds nothing of the memory budget.
+/// Waits until a request is waiting and holds no part of the memory budget.
 async fn is_waiting(node: &TestNode) {
     let waits = async {
         let net = node.net();
@@ -340,7 +340,7 @@ async fn a_fetch_that_waits_holds_none_of_the_memory_budget() {
         let mut waiting = TcpStream::connect(node.address()).await.unwrap();
         waiting.write_all(&encoded(11, 1, &request)).await.unwrap();
         is_waiting(&node).await;
-        // The request itself has not been lost.
+        // The request still completes.
         stream.write_all(&encoded(9, 2, &produce_request("t", -1))).await.unwrap();
         assert_eq!(answer(&mut waiting).await.unwrap().0, 1);
         answer(&mut stream).await.unwrap();
@@ -378,7 +378,7 @@ async fn a_join_that_waits_holds_none_of_the_memory_budget() {
     node.stop().await;
 }
 
-/// Says one message of a SASL mechanism.
+/// Sends one SASL message and returns the server's response.
 async fn say(stream: &mut TcpStream, message: Vec<u8>) -> Vec<u8> {
     let request = sasl_authenticate::Request { auth_bytes: message.into() };
     stream.write_all(&encoded(0, 2, &request)).await.unwrap();

@@ -1,6 +1,5 @@
-//! A controller's connections to the brokers that are no controllers. When such a connection ends, the
-//! process of its broker has ended, and nobody waits for a session that is over. Of each other controllers
-//! hear by [`super::peers`].
+//! A controller's connections to broker-only nodes. A lost connection shows that the broker's process has exited, so it
+//! is fenced without waiting for its session timeout. [`super::peers`] does the same between controllers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,19 +15,19 @@ use protocol_codec::messages::api_versions::{Request, Response};
 use protocol_codec::wire::EncodeError;
 use tokio::task::JoinHandle;
 
-/// The first version of ApiVersions that says whom it is for (KIP-1242).
+/// The first ApiVersions version that includes the target node ID (KIP-1242).
 const NAMES_NODE_SINCE: i16 = 5;
 
-/// The listener that brokers use among themselves, as this node knows it.
+/// The inter-broker listener according to this node's configuration.
 #[derive(Debug)]
 pub struct ToBrokers {
-    /// Empty where the configuration does not say it, as in the files of many controllers.
+    /// Empty if it is not configured, as is common on controller-only nodes.
     pub listener: String,
     pub protocol: SecurityProtocol,
     pub security: Security,
 }
 
-/// Watches over all of them until the controller stops.
+/// Monitors the connections to all broker-only nodes until the controller stops.
 pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers, peers: PeerConfig) {
     if to_brokers.protocol.has_sasl() && to_brokers.security.sasl.load().is_none() {
         let listener = to_brokers.listener;
@@ -51,7 +50,7 @@ pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers, peers: P
     }
 }
 
-/// Those that speak as this node would: nobody else is bothered with connections that must fail.
+/// Returns the addresses of the broker-only nodes that have a matching listener. Connections to others would fail.
 fn addresses(image: &MetadataImage, to_brokers: &ToBrokers) -> BTreeMap<i32, Address> {
     let is_controller = |id: i32| image.voters.members().any(|member| member.node_id == id);
     let brokers = image.brokers.iter().filter(|broker| !is_controller(broker.id));
@@ -72,7 +71,7 @@ impl ToBrokers {
     }
 }
 
-/// One broker, until this is dropped.
+/// Monitors the connection to one broker until it is dropped.
 #[derive(Debug)]
 struct Watched {
     address: Address,
@@ -91,7 +90,7 @@ impl Watched {
         let controller = controller.clone();
         let watching = tokio::spawn(async move {
             let mut link = client.link();
-            // Who was never reached may be hidden from here, and live.
+            // Report a loss only after a successful connection. A broker that was never reachable may still be alive.
             while link.wait_for(|link| *link == Link::Connected).await.is_ok() {
                 controller.peer_found(broker_id);
                 if link.wait_for(|link| matches!(link, Link::Lost(_))).await.is_err() {
@@ -110,7 +109,7 @@ impl Drop for Watched {
     }
 }
 
-/// Makes sure that this broker answers: several may advertise the same address.
+/// A handshake that checks the broker's ID, because several brokers may advertise the same address.
 #[derive(Debug)]
 struct ForBroker(i32);
 

@@ -1,7 +1,7 @@
-//! The time before a node knows its cluster: it greets the others that are listed, again and again,
-//! answers their greetings, and does what [`controller::formation`] decides.
+//! The cluster bootstrap: until a node knows its cluster, it repeats handshakes with the configured controllers,
+//! responds to theirs, and follows the decision of [`controller::formation`].
 //!
-//! No access control entry is known then: where there is an authorizer, only super users are greeted.
+//! No ACLs are available yet, so if an authorizer is configured, only super users can complete a handshake.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -34,22 +34,22 @@ use super::peers::QuorumPeers;
 use crate::net::entrance::Entrance;
 use crate::net::listener::Listener;
 
-/// How often the others are greeted.
+/// The interval between handshake rounds.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often it is said who is waited for.
+/// The interval between log messages about missing voters.
 pub const SAY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A greeting is no longer than this.
+/// The maximum size of a handshake frame.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
-/// Connections that are answered at a time: more than any quorum has nodes.
+/// The maximum number of concurrent connections, which exceeds the size of any quorum.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A connection that says nothing for this long makes room for others.
+/// An idle connection is closed after this long to free its slot.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// Waits until it is known which cluster this node founds or joins.
+/// Waits until it is known which cluster this node creates or joins.
 pub async fn find_cluster(
     newcomer: Newcomer,
     identity: &Arc<Identity>,
@@ -60,8 +60,7 @@ pub async fn find_cluster(
     answer_during(listeners, identity, authorizer, decide(newcomer, peers)).await
 }
 
-/// Does what takes long, and meanwhile tells the others, health checks and clients that this node lives and
-/// serves nothing yet.
+/// Runs `work` while responding to handshakes and health checks. Other requests close the connection.
 pub async fn answer_during<T>(
     listeners: &[Listener],
     identity: &Arc<Identity>,
@@ -78,7 +77,7 @@ async fn decide(mut newcomer: Newcomer, peers: &QuorumPeers) -> Formation {
     let mut say_at = Instant::now() + SAY_INTERVAL;
     let mut last_error: Option<FormationError> = None;
     loop {
-        // Only who answers now counts: another may be gone again.
+        // Use only the current responses, because a node that responded earlier may have stopped.
         let greetings: BTreeMap<i32, Greeting> =
             peers.greet().await.into_iter().map(|g| (g.from.node_id, g)).collect();
         newcomer.listed = peers.listed();
@@ -101,7 +100,7 @@ async fn decide(mut newcomer: Newcomer, peers: &QuorumPeers) -> Formation {
     }
 }
 
-/// Answers whoever connects, until this is dropped: that this node lives, and who it is.
+/// Accepts connections and responds to handshakes and health checks until the future is dropped.
 async fn answer_greetings(
     listeners: &[Listener],
     identity: &Arc<Identity>,
@@ -164,17 +163,17 @@ async fn answer_on(
             let header = RequestHeader::decode(&mut Reader::new(frame)).map_err(|e| invalid(&e))?;
             let (id, into) = (header.correlation_id, BytesMut::new());
             let answer = match (header.api_key, header.api_version) {
-                // Clients need not know who the others are.
+                // Quorum details are not revealed on client listeners.
                 (ApiKey::QuorumHello, 0) if entrance.info.kind == ListenerKind::Controller => {
                     let response = greet(identity, authorizer, &client, header);
                     encode_response::<quorum_hello::Request>(into, 0, id, &response)
                 }
-                // A health check: this node lives, and serves nothing yet.
+                // A health check. The empty API list shows that the node is alive but not serving yet.
                 (ApiKey::ApiVersions, 0) => {
                     let response = api_versions::Response::default();
                     encode_response::<api_versions::Request>(into, 0, id, &response)
                 }
-                // It comes again when this node serves.
+                // Close the connection. The client retries until the node serves.
                 _ => return Ok(()),
             };
             output.push(answer.map_err(|e| invalid(&e))?.buf.freeze());
@@ -186,7 +185,7 @@ async fn answer_on(
     }
 }
 
-/// Says who this node is to another of its quorum.
+/// Authorizes a QuorumHello request and builds its response.
 fn greet(
     identity: &Identity,
     authorizer: &dyn Authorizer,

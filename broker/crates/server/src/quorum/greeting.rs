@@ -1,4 +1,4 @@
-//! Greetings on the wire, and what comes first on a connection to another node of the quorum.
+//! The QuorumHello handshake, which is the first exchange on a connection to another node of the quorum.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::Identity;
 
-/// The versions of what nodes of the quorum say to each other that this release speaks.
+/// The versions of the quorum protocol that this release supports.
 const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Who answers at an address that is listed without a node id, until he has said it.
+/// The placeholder ID of a node that is configured only by address, until its handshake reveals the ID.
 pub const UNKNOWN_NODE: i32 = -1;
 
-/// Why two nodes cannot speak to each other.
+/// The reason that a quorum handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GreetingError {
     #[error(
@@ -42,7 +42,7 @@ pub enum GreetingError {
     Denied,
 }
 
-/// What this node says of itself, and of where the controllers are.
+/// Builds this node's handshake message, including the known controller addresses.
 pub fn own(identity: &Identity) -> QuorumGreeting {
     let controller = |(node_id, Address { host, port }): (i32, Address)| QuorumController {
         node_id,
@@ -69,10 +69,10 @@ fn encode(greeting: &Greeting) -> QuorumGreeting {
     }
 }
 
-/// Reads what another node says of itself.
+/// Decodes a peer's handshake message.
 ///
 /// # Errors
-/// There is no version that both speak.
+/// The peer has no quorum protocol version in common with this node.
 pub fn decode(greeting: &QuorumGreeting) -> Result<Greeting, GreetingError> {
     let (min, max) = (greeting.min_version, greeting.max_version);
     if min > *VERSIONS.end() || max < *VERSIONS.start() {
@@ -83,16 +83,16 @@ pub fn decode(greeting: &QuorumGreeting) -> Result<Greeting, GreetingError> {
     let from = Voter { node_id: greeting.node_id, directory_id: greeting.directory_id };
     let belongs_to: Option<Arc<str>> = greeting.cluster_id.as_deref().map(Into::into);
     let voters: Vec<Voter> = greeting.voters.iter().map(voter).collect();
-    // Metadata always name the voters.
+    // A node that has metadata always reports voters.
     let cluster_id = belongs_to.clone().filter(|_| !voters.is_empty());
     let member_of = cluster_id.map(|cluster_id| Membership { cluster_id, voters });
     Ok(Greeting { from, belongs_to, member_of, has_logs: greeting.has_logs })
 }
 
-/// What a node answered that was greeted.
+/// Decodes a peer's handshake response.
 ///
 /// # Errors
-/// It does not speak to this node.
+/// The peer denied the request or runs an incompatible release.
 pub fn answered(answer: &Response) -> Result<Greeting, GreetingError> {
     if answer.error_code != ErrorCode::None.code() {
         return Err(GreetingError::Denied);
@@ -100,10 +100,10 @@ pub fn answered(answer: &Response) -> Result<Greeting, GreetingError> {
     decode(&answer.greeting)
 }
 
-/// Whether a node may be spoken to: it is of this cluster, or of none yet.
+/// Checks that a peer belongs to this node's cluster, or that one of them has no cluster yet.
 ///
 /// # Errors
-/// It is of another cluster.
+/// The peer belongs to another cluster.
 pub fn check_cluster(greeting: &Greeting, identity: &Identity) -> Result<(), GreetingError> {
     match (&greeting.belongs_to, identity.cluster_id()) {
         (Some(theirs), Some(ours)) if theirs != ours => {
@@ -113,15 +113,15 @@ pub fn check_cluster(greeting: &Greeting, identity: &Identity) -> Result<(), Gre
     }
 }
 
-/// Takes over where the controllers are, from a node of this cluster.
+/// Merges the controller addresses from the handshake of a node in this cluster.
 pub fn learn_addresses(greeting: &QuorumGreeting, identity: &Identity) {
     let at = |one: &QuorumController| (one.node_id, Address::new(&*one.host, one.port));
     let from = Voter { node_id: greeting.node_id, directory_id: greeting.directory_id };
     identity.hear_of(from, greeting.controllers.iter().map(at));
 }
 
-/// Says so if a node is of another cluster that has the same id: both were started by themselves, with an
-/// id out of the same example.
+/// Logs an error if a peer has this cluster's ID but a different quorum. That happens when two clusters were
+/// bootstrapped separately with an ID copied from the same example.
 fn say_if_strange(greeting: &Greeting, identity: &Identity) {
     if let Some(theirs) = &greeting.member_of
         && greeting.is_from_other_cluster_than(&identity.greeting())
@@ -136,11 +136,11 @@ fn say_if_strange(greeting: &Greeting, identity: &Identity) {
     }
 }
 
-/// Greets one listed node on each new connection.
+/// Performs the handshake on each new connection to one peer.
 #[derive(Debug)]
 pub(super) struct Hello {
     pub(super) identity: Arc<Identity>,
-    /// Who is to answer; [`UNKNOWN_NODE`] until somebody has.
+    /// The expected node ID, or [`UNKNOWN_NODE`] until the first response.
     pub(super) node_id: Arc<AtomicI32>,
 }
 
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    /// One that nobody lists leads, and others must answer it.
+    /// A controller that is in no configuration can become leader, and the others must be able to reach it.
     #[test]
     fn who_greets_says_where_it_is() {
         let voter = |node_id| Voter { node_id, directory_id: Uuid::ONE };
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(identity.address_of(1), Some(here(2)), "a known node can change its address");
     }
 
-    /// It has joined a cluster and was not filled yet.
+    /// The node has joined a cluster but has not replicated any metadata yet.
     #[test]
     fn a_node_without_metadata_says_to_which_cluster_it_belongs() {
         let me = Voter { node_id: 2, directory_id: Uuid::ONE };

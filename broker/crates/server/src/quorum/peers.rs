@@ -1,6 +1,7 @@
-//! The connections to the other listed nodes of the quorum: raft's messages go by one, commands to the
-//! active controller by another, because a command waits until raft has agreed on it. A node that does
-//! not vote has no messages to send, and asks by that connection for what is committed.
+//! The connections to the other nodes of the quorum.
+//!
+//! Each peer has one connection for raft messages and another for forwarded commands, because a command blocks until
+//! raft has committed it. An observer sends no raft messages and uses the first connection for its fetches.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -22,21 +23,21 @@ use tokio::runtime::Handle;
 use super::Identity;
 use super::greeting::{self, Hello, UNKNOWN_NODE};
 
-/// All other nodes of the quorum.
+/// The connections to all other nodes of the quorum.
 #[derive(Debug)]
 pub struct QuorumPeers {
     identity: Arc<Identity>,
-    /// This node, if it is listed by its id. It is not connected to.
+    /// This node's ID, if the configuration lists it by ID. There is no connection to it.
     own: Option<i32>,
-    /// As the configuration lists them.
+    /// The peers in the configuration.
     peers: Vec<Arc<Peer>>,
-    /// Those that it does not list, by node id, from when there is something to say to them.
+    /// The peers that the configuration does not list, by node ID. They are connected on first use.
     met: Mutex<BTreeMap<i32, Arc<Peer>>>,
     shared: ClientConfig,
     /// A node that does not respond to raft's messages for this long gets a new connection.
     message_timeout: Duration,
     runtime: Handle,
-    /// Who is told when a node is gone, once it runs.
+    /// The controller to notify of lost connections, once it has started.
     controller: OnceLock<ControllerHandle>,
 }
 
@@ -48,8 +49,8 @@ struct Peer {
 }
 
 impl QuorumPeers {
-    /// Connects to each listed node but this one, as controllers' listeners want it. Must run within the
-    /// runtime.
+    /// Connects to every configured node except this one, with the security settings of the controller listener. Must
+    /// be called within a Tokio runtime.
     pub fn connect(
         identity: &Arc<Identity>,
         listed: &[ListedNode],
@@ -75,7 +76,7 @@ impl QuorumPeers {
         }
     }
 
-    /// Tells the controller when a node is gone, and when it is back.
+    /// Starts notifying the controller when a connection is lost or restored.
     pub fn watch(&self, controller: &ControllerHandle) {
         let met = self.met.lock();
         let _first = self.controller.set(controller.clone());
@@ -87,7 +88,7 @@ impl QuorumPeers {
         let (node_id, mut link) = (peer.node_id.clone(), peer.messages.link());
         self.runtime.spawn(async move {
             let is_lost = |link: &Link| matches!(link, Link::Lost(_));
-            // Both end with the client, when this node stops.
+            // Both waits end when the client is dropped at shutdown.
             while link.wait_for(is_lost).await.is_ok() {
                 controller.peer_lost(node_id.load(Ordering::Acquire));
                 let connected = link.wait_for(|link| *link == Link::Connected).await;
@@ -99,14 +100,14 @@ impl QuorumPeers {
         });
     }
 
-    /// The node ids of all who are listed. Who has none in the list and has not been met yet stands there
-    /// as a number that no node has; where only addresses are listed, this node meets itself too.
+    /// Returns the node IDs of all configured nodes, with [`UNKNOWN_NODE`] for those whose ID is not known yet. If only
+    /// addresses are configured, this node learns its own ID by connecting to itself.
     pub fn listed(&self) -> Vec<i32> {
         let others = self.peers.iter().map(|peer| peer.node_id.load(Ordering::Acquire));
         others.chain(self.own).collect()
     }
 
-    /// Greets every node. Those that do not answer are left out.
+    /// Sends a handshake to every connected peer and returns the successful responses.
     pub(super) async fn greet(&self) -> Vec<Greeting> {
         let greeting = greeting::own(&self.identity);
         let request = quorum_hello::Request { greeting };
@@ -122,7 +123,7 @@ impl QuorumPeers {
         greetings
     }
 
-    /// Says who cannot be reached and why, if anybody.
+    /// Describes the unreachable voters and their errors, or returns `None` if all are connected.
     pub fn missing(&self) -> Option<String> {
         let missing: Vec<String> = self.peers.iter().filter_map(|peer| peer.trouble()).collect();
         let all = self.peers.len() + usize::from(self.own.is_some());
@@ -130,7 +131,7 @@ impl QuorumPeers {
         (count > 0).then(|| format!("waiting for {count} of {all} voters: {}", missing.join("; ")))
     }
 
-    /// The way to a node: where the configuration says it is, or else where it says so itself.
+    /// Returns the connections to a node, at its configured address or else at its advertised one.
     fn find(&self, node_id: i32) -> Option<Arc<Peer>> {
         let is_it = |peer: &&Arc<Peer>| peer.node_id.load(Ordering::Acquire) == node_id;
         if let Some(listed) = self.peers.iter().find(is_it) {
@@ -141,7 +142,7 @@ impl QuorumPeers {
         if let Some(known) = met.get(&node_id).filter(|peer| *peer.messages.address() == address) {
             return Some(known.clone());
         }
-        // Controllers ask from threads of their own.
+        // The controller calls this from its own threads, outside the runtime.
         let _runtime = self.runtime.enter();
         let node = ListedNode { node_id: Some(node_id), address };
         let peer =
@@ -193,7 +194,7 @@ impl Peers for QuorumPeers {
             to_node: node_id,
             messages,
         };
-        // Raft says everything again. The answer says no more than that it has arrived.
+        // Raft retransmits, and the response is only an acknowledgement, so it is not awaited.
         if let Err(error) = peer.messages.start(0, &request) {
             tracing::debug!(node_id, %error, "Dropped raft messages for a peer");
         }
@@ -213,7 +214,7 @@ impl Peers for QuorumPeers {
             }
             let answer = tokio::select! {
                 answer = client.call(0, &request) => answer,
-                // A machine that is frozen or cut off is found out there, and long before.
+                // The raft connection has a shorter timeout, so it detects a frozen or isolated peer much sooner.
                 _lost = link.wait_for(|link| matches!(link, Link::Lost(_))) => {
                     return Err(ForwardError::NoAnswer);
                 }
@@ -259,7 +260,7 @@ mod tests {
 
     use super::*;
 
-    /// So it can be sent to another node at once.
+    /// The command can then be sent to another node immediately.
     #[tokio::test]
     async fn a_command_for_a_lost_node_is_known_not_to_be_sent() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();

@@ -1,7 +1,7 @@
-//! Which addresses may make how many connections a second.
+//! Per-IP limits on the connection creation rate.
 //!
-//! A quota may name a host. Its addresses are looked up by a thread of its own, as a name server may be slow
-//! and nothing else waits for it: until they are there, or if they cannot be had, what was known before holds.
+//! A quota may name a host. A background thread resolves it, because DNS can be slow. Until that succeeds, the previous
+//! addresses stay in effect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -13,18 +13,18 @@ use arc_swap::ArcSwap;
 use controller::image::client_quotas::{ClientQuotasImage, IP, QuotaKey};
 use parking_lot::Mutex;
 
-/// The limits of addresses, as operators have set them.
+/// The configured connection rate limits per IP address.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     limits: ArcSwap<Limits>,
     hosts: Mutex<Hosts>,
 }
 
-/// Connections a second from one address.
+/// The limits in connections per second.
 #[derive(Debug, Default)]
 struct Limits {
     by_address: HashMap<IpAddr, f64>,
-    /// Of each that has no limit of its own.
+    /// The limit for each address that has no specific one.
     default: Option<f64>,
 }
 
@@ -33,13 +33,13 @@ struct Hosts {
     default: Option<f64>,
     limits: BTreeMap<Arc<str>, f64>,
     known: HashMap<Arc<str>, Vec<IpAddr>>,
-    /// Those whose addresses are to be looked up.
+    /// The hosts that need to be resolved.
     asked: BTreeSet<Arc<str>>,
     is_looking_up: bool,
 }
 
 impl Addresses {
-    /// Takes over what operators have set. Waits for nobody.
+    /// Applies the quotas from the metadata, without blocking.
     pub(super) fn follow(self: &Arc<Self>, quotas: &ClientQuotasImage) {
         if !self.take_over(quotas) {
             return;
@@ -54,18 +54,18 @@ impl Addresses {
         }
     }
 
-    /// The limit of an address.
+    /// Returns the limit of an address.
     pub(super) fn limit(&self, address: IpAddr) -> Option<f64> {
         let limits = self.limits.load();
         limits.by_address.get(&address).copied().or(limits.default)
     }
 
-    /// Whether an address has a limit of its own.
+    /// Returns whether an address has a specific limit.
     pub(super) fn is_named(&self, address: IpAddr) -> bool {
         self.limits.load().by_address.contains_key(&address)
     }
 
-    /// Puts into force what is known. True: somebody has to call [`Addresses::look_up`] now.
+    /// Applies the limits of known addresses. Returns `true` if the caller must run [`IpLimits::resolve_all`].
     fn take_over(&self, quotas: &ClientQuotasImage) -> bool {
         let mut hosts = self.hosts.lock();
         let before = std::mem::take(&mut hosts.limits);
@@ -92,7 +92,7 @@ impl Addresses {
         !hosts.asked.is_empty() && !std::mem::replace(&mut hosts.is_looking_up, true)
     }
 
-    /// Looks up all that are asked for, one after the other.
+    /// Resolves the pending hosts one by one.
     fn look_up(&self, resolve: impl Fn(&str) -> io::Result<Vec<IpAddr>>) {
         loop {
             let host = {
@@ -106,7 +106,7 @@ impl Addresses {
             let found = resolve(&host);
             let mut hosts = self.hosts.lock();
             match found {
-                // The quota may have gone meanwhile.
+                // The quota may have been removed in the meantime.
                 Ok(found) if hosts.limits.contains_key(&host) => {
                     hosts.known.insert(host, found);
                     self.limits.store(Arc::new(hosts.in_force()));
@@ -157,9 +157,9 @@ mod tests {
             |limit| image(&[(&[(IP, "a.host")], key, limit), (&[(IP, "10.0.0.3")], key, 3.0)]);
         let limits = || [first, second, literal].map(|address| addresses.limit(address));
         assert!(addresses.take_over(&quotas(1.0)), "the host must be resolved");
-        // What needs no name server is in force at once.
+        // A literal address takes effect immediately.
         assert_eq!(limits(), [None, None, Some(3.0)]);
-        // Somebody is at it already.
+        // Resolution is already in progress.
         assert!(!addresses.take_over(&quotas(1.0)));
         addresses.look_up(|host| {
             assert_eq!(host, "a.host");

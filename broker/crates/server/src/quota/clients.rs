@@ -1,10 +1,10 @@
-//! The quotas of clients: who is slowed down, and for how long.
+//! Produce, fetch and request quotas of clients.
 //!
-//! Where no quota is set a request costs one look at an atomic. Where some are, a connection remembers
-//! what applies to its client, so that requests of different clients share no lock.
+//! Without quotas, a request costs one atomic load. With quotas, each connection caches those of its client, so that
+//! different clients share no lock.
 //!
-//! A client makes up its id. So a long one is kept as a short one, one user's many ids take no room from
-//! others, and nothing is kept of who has not logged in.
+//! Client IDs are untrusted. Long ones are shortened, the number per user is bounded, and unauthenticated connections
+//! are not tracked.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -25,31 +25,31 @@ use super::cpu_time::CpuTime;
 use super::meters::{Meter, Metered, Meters};
 use super::{Quota, Usage};
 
-/// The quotas that are kept here: the controller looks after mutations, the listeners after connections.
+/// The quotas enforced here. The controller enforces mutation quotas, and the listeners enforce connection quotas.
 const KEYS: [QuotaKey; 3] =
     [QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate, QuotaKey::RequestPercentage];
 
-/// Percent of one processor for a second of its time.
+/// Converts CPU seconds to the unit of `request_percentage`.
 const PERCENT: f64 = 100.0;
 
-/// Of so many client ids a user's use is measured apart.
+/// The maximum number of separately metered client IDs per user.
 const CLIENT_IDS_MAX: usize = 25_000;
 
-/// A client id that has more bytes is kept by its first ones and its digest.
+/// A longer client ID is replaced by its prefix and its digest.
 const CLIENT_ID_BYTES_MAX: usize = 128;
 const CLIENT_ID_BYTES_SHOWN: usize = 60;
 
-/// Measures all clients, and throttles those that use more than they may.
+/// Meters all clients and throttles those that exceed their quota.
 #[derive(Debug)]
 pub struct ClientQuotas {
     clock: Clock,
     rules: ArcSwap<Rules>,
-    /// The number of the newest rules; 0 as long as there are none.
+    /// The generation of the current rules, or 0 if no quota is set.
     generation: AtomicU64,
     meters: [Meters<Share>; KEYS.len()],
 }
 
-/// What operators have set.
+/// A snapshot of the configured quotas.
 #[derive(Debug, Default)]
 struct Rules {
     generation: u64,
@@ -57,19 +57,19 @@ struct Rules {
     limits_cpu_time: bool,
 }
 
-/// What a connection remembers of its client's quotas.
+/// The quota state of one connection.
 #[derive(Debug, Default)]
 pub struct Account {
     pub cpu_time: CpuTime,
     client: Mutex<Option<Client>>,
 }
 
-/// Who has sent the last request of a connection.
+/// The cached quotas of the client that sent the connection's last request.
 #[derive(Debug)]
 struct Client {
     generation: u64,
     user: Arc<str>,
-    /// As [`short`] makes it.
+    /// Shortened by [`shorten`].
     client_id: Box<str>,
     charges: [Option<Charge>; KEYS.len()],
 }
@@ -81,6 +81,7 @@ struct Charge {
 }
 
 impl ClientQuotas {
+    /// Creates a manager with no quotas set.
     pub fn new(clock: Clock, windows: Windows) -> Self {
         Self {
             clock,
@@ -90,7 +91,7 @@ impl ClientQuotas {
         }
     }
 
-    /// Takes over what operators have set. What was measured stays.
+    /// Applies the quotas from the metadata. The measured rates are kept.
     pub fn follow(&self, quotas: &ClientQuotasImage) {
         let has_any = KEYS.into_iter().any(|key| quotas.has(key));
         let generation = self.rules.load().generation + 1;
@@ -99,7 +100,7 @@ impl ClientQuotas {
         self.generation.store(if has_any { generation } else { 0 }, Ordering::Release);
     }
 
-    /// Takes the usage down at a time of [`Clock::monotonic_ms`].
+    /// Like [`Quota::record`], at the given [`Clock::monotonic_ms`] time.
     pub fn record_at(&self, usage: &Usage<'_>, now_ms: i64) -> Duration {
         let generation = self.generation.load(Ordering::Acquire);
         if generation == 0 {
@@ -116,7 +117,7 @@ impl ClientQuotas {
             QuotaKey::ConsumerByteRate if usage.api == ApiKey::ShareFetch => {
                 Some(usage.acquired_bytes as f64)
             }
-            // As in Kafka, a producer that wants no answer pays by its bytes alone.
+            // As in Kafka, only the byte rate quota applies to acks=0.
             QuotaKey::RequestPercentage if usage.is_answered => {
                 Some(cpu_time.as_secs_f64() * PERCENT)
             }
@@ -140,7 +141,7 @@ impl ClientQuotas {
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
     }
 
-    /// See [`Quota::admit_fetch`]. At a time of [`Clock::monotonic_ms`].
+    /// Like [`Quota::admit_fetch`], at the given [`Clock::monotonic_ms`] time.
     pub fn admit_fetch_at(
         &self,
         connection: &ConnectionInfo,
@@ -151,7 +152,7 @@ impl ClientQuotas {
         let [_, _, request] = &self.meters;
         let throttle_ms = self.with_client(connection, client_id, now_ms, |client| {
             let [_, fetch_charge, request_charge] = &client.charges;
-            // What the request itself takes is taken down when it is answered.
+            // The CPU time of this request is recorded with its response.
             let excess_ms = request_charge.as_ref().and_then(|charge| {
                 let excess_ms = charge.meter.measure(now_ms).excess_ms(charge.limit)?;
                 Some(a_moment(excess_ms, request.windows()))
@@ -167,16 +168,17 @@ impl ClientQuotas {
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
     }
 
-    /// What is used at the moment where there are quotas, by key.
+    /// Returns the current usage of all metered entities, by quota type.
     pub fn metered(&self) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
         self.metered_at(self.clock.monotonic_ms())
     }
 
+    /// Like [`Self::metered`], at the given [`Clock::monotonic_ms`] time.
     pub fn metered_at(&self, now_ms: i64) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
         KEYS.into_iter().zip(&self.meters).map(move |(key, meters)| (key, meters.all(now_ms)))
     }
 
-    /// Does something with the quotas of the client that has sent a request.
+    /// Calls `act` with the client's quotas, refreshing the connection's cache if needed.
     fn with_client<T>(
         &self,
         connection: &ConnectionInfo,
@@ -233,7 +235,7 @@ impl Quota for ClientQuotas {
         self.with_client(connection, client_id, now_ms, |client| {
             let [_, charge, _] = &client.charges;
             charge.as_ref().map_or(usize::MAX, |charge| {
-                // A cast that stops at the ends.
+                // The cast saturates.
                 fetch.windows().most_at_once(charge.limit) as usize
             })
         })
@@ -251,12 +253,12 @@ impl Quota for ClientQuotas {
     }
 }
 
-/// Time is not paid back: who has used much of it is held up for a moment, again and again.
+/// Caps the throttle time of the request quota at one sample. A client that stays above it is throttled repeatedly.
 fn a_moment(excess_ms: i64, windows: Windows) -> i64 {
     excess_ms.min(windows.sample_ms)
 }
 
-/// What is kept of a client id.
+/// Returns the client ID, or its prefix and SHA-256 digest if it is too long.
 fn short(client_id: &str) -> Cow<'_, str> {
     if client_id.len() <= CLIENT_ID_BYTES_MAX {
         return Cow::Borrowed(client_id);

@@ -1,11 +1,10 @@
-//! How fast connections may come: to this broker, to one listener, from one address (KIP-402, KIP-612).
+//! Connection creation rate limits per broker, listener and IP address (KIP-402, KIP-612).
 //!
-//! Who comes too fast to the broker or a listener waits for his turn, and so does who comes after him.
-//! An address that is too fast is not served: its connection stays open for a moment and is closed then,
-//! for else its client would be back at once.
+//! Above the broker or listener limit, accepting is delayed. Above the limit of an address, the connection is closed
+//! after a short delay, so that the client does not reconnect immediately.
 //!
-//! Who has one IPv6 address has as many as he likes. So the addresses of a network share a limit once very
-//! many of them have come, and nobody else is refused for them.
+//! An IPv6 client can use any number of addresses. Beyond a bound, the addresses of one /64 network share a limit, so
+//! that they cannot affect other networks.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -26,20 +25,20 @@ use super::meters::{Meter, Metered, Meters};
 /// network's meter. This only bounds memory. It is high because a whole Kubernetes cluster can be in one network.
 const ADDRESSES_MAX: usize = 25_000;
 
-/// The bits of an IPv6 address that its user cannot choose.
+/// The mask of the /64 prefix, which a client cannot choose.
 const NETWORK_MASK: u128 = !(u64::MAX as u128);
 
-/// What is to be done with a new connection.
+/// The rate limit decision for a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
     Serve,
-    /// It is served after this time, and others of its listener not before.
+    /// Pause the listener for this long, and then serve the connection.
     Wait(Duration),
-    /// Its address has made too many: it is closed after this time.
+    /// The address exceeds its quota. Close the connection after this delay.
     Refuse(Duration),
 }
 
-/// Measures how fast connections come, and holds them up.
+/// Meters and limits the connection creation rate.
 #[derive(Debug)]
 pub struct ConnectionRates {
     clock: Clock,
@@ -48,11 +47,12 @@ pub struct ConnectionRates {
     addresses: Arc<Addresses>,
     of_broker: Meter,
     by_listener: Mutex<BTreeMap<Arc<str>, Arc<Meter>>>,
-    /// Those that have a limit.
+    /// Only addresses with a limit are metered.
     by_address: Meters<IpAddr>,
 }
 
 impl ConnectionRates {
+    /// Creates a limiter with no per-IP quotas.
     pub fn new(clock: Clock, windows: Windows, config: ConnectionRateConfig) -> Self {
         Self {
             clock,
@@ -65,29 +65,30 @@ impl ConnectionRates {
         }
     }
 
-    /// Takes over changed settings.
+    /// Applies changed broker and listener limits.
     pub fn configure(&self, config: ConnectionRateConfig) {
         self.config.store(Arc::new(config));
     }
 
-    /// Takes over what operators have set for addresses.
+    /// Applies the per-IP quotas from the metadata.
     pub fn follow(&self, quotas: &ClientQuotasImage) {
         self.addresses.follow(quotas);
     }
 
-    /// A connection has come from an address.
+    /// Records a new connection and decides how to handle it.
     pub fn arrive(&self, from: IpAddr, listener: &Arc<str>) -> Arrival {
         self.arrive_at(from, listener, self.clock.monotonic_ms())
     }
 
+    /// Like [`Self::on_accept`], at the given [`Clock::monotonic_ms`] time.
     pub fn arrive_at(&self, from: IpAddr, listener: &Arc<str>, now_ms: i64) -> Arrival {
         let from = from.to_canonical();
-        // Without room for one more it is as if there were no limit: it is for one address, not for all.
+        // If no meter is available, the address is not limited. A per-IP quota must not reject other addresses.
         if let Some(limit) = self.addresses.limit(from)
             && let Some(meter) = self.by_address.of(&from, &self.owner(from), now_ms)
             && let Some(pause) = self.count(&meter, limit, now_ms)
         {
-            // It does not come in, so it does not count.
+            // A rejected connection does not count.
             meter.record(-1.0, now_ms);
             return Arrival::Refuse(pause);
         }
@@ -101,14 +102,14 @@ impl ConnectionRates {
         pause.map_or(Arrival::Serve, Arrival::Wait)
     }
 
-    /// Notes a connection. Returns for how long there may be no more, at most one sample.
+    /// Records a connection and returns the throttle time, which is at most one sample.
     fn count(&self, meter: &Meter, limit: f64, now_ms: i64) -> Option<Duration> {
         let excess_ms = meter.record(1.0, now_ms).excess_ms(limit)?.min(self.windows.sample_ms);
         meter.note_throttled(excess_ms, now_ms);
         u64::try_from(excess_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
-    /// With whom an address is measured if there are too many.
+    /// Returns the key that an address is metered under if its network has too many addresses.
     fn owner(&self, address: IpAddr) -> IpAddr {
         match address {
             IpAddr::V6(v6) if !self.addresses.is_named(address) => {
@@ -124,14 +125,14 @@ impl ConnectionRates {
         meters.entry(listener.clone()).or_insert_with(new).clone()
     }
 
-    /// How fast connections come to each listener that ever had one.
+    /// Returns the connection rate of each listener that has ever had a connection.
     pub fn listeners(&self) -> Vec<Metered<Arc<str>>> {
         let now_ms = self.clock.monotonic_ms();
         let meters = self.by_listener.lock();
         meters.iter().map(|(listener, meter)| meter.show(listener, now_ms)).collect()
     }
 
-    /// How fast they come from each address that has a limit.
+    /// Returns the connection rate of each address that has a limit.
     pub fn addresses(&self) -> Vec<Metered<IpAddr>> {
         self.by_address.all(self.clock.monotonic_ms())
     }

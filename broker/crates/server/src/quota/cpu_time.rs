@@ -1,5 +1,5 @@
-//! How much processor time a connection takes: reading, decrypting, answering, encrypting, writing. What
-//! it waits for, be it a disk, another broker or its turn on a busy machine, is not in it.
+//! Measures the CPU time of a connection's task, including I/O, TLS and request handling. Time spent waiting for a
+//! disk, another broker or the scheduler is not included.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -13,17 +13,16 @@ use rustix::time::{ClockId, clock_gettime};
 use super::Account;
 use super::Quota;
 
-/// The time that one connection has taken since it was last asked. Only the task of the connection
-/// touches it.
+/// The CPU time of one connection since it was last taken. Only the connection's task accesses it.
 #[derive(Debug, Default)]
 pub struct CpuTime {
     spent_ns: AtomicU64,
-    /// The thread's time when the task had its turn; 0 between two turns, and if nobody wants to know.
+    /// The thread's CPU time at the start of the current poll, or 0 if no poll is being measured.
     since_ns: AtomicU64,
 }
 
 impl CpuTime {
-    /// What was spent since the last call.
+    /// Returns the CPU time since the last call.
     pub fn take(&self) -> Duration {
         let mut spent_ns = self.spent_ns.swap(0, Ordering::Relaxed);
         let since_ns = self.since_ns.load(Ordering::Relaxed);
@@ -46,7 +45,7 @@ impl CpuTime {
     }
 }
 
-/// Serves a connection, and takes down what that costs while somebody wants to know.
+/// Runs a connection's future, and measures its CPU time while a request quota is set.
 pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Future<Output = ()>) {
     let mut serving = pin!(serving);
     poll_fn(|cx| {
@@ -61,7 +60,7 @@ pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Fu
     .await;
 }
 
-/// What this thread has run. Never 0.
+/// Returns the CPU time of this thread, which is never 0.
 fn thread_time_ns() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let (seconds, nanos) = (time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs());

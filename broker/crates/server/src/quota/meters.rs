@@ -1,11 +1,10 @@
-//! How much each share of the clients uses of one thing, such as bytes produced.
+//! Usage meters for one quota type, with one meter per *share*: the set of clients that have a quota in common.
 //!
-//! Who has not been seen for an hour is forgotten, as in Kafka; where there are very many, who has not
-//! been seen for as long as rates remember. So client ids that come and go leave nothing behind.
+//! As in Kafka, a meter expires after an hour without use. If there are very many, it expires as soon as its windows
+//! are empty.
 //!
-//! Clients make up their ids, and addresses cost nothing in IPv6. So each share has an owner, who cannot:
-//! a user, or a network. Who has too many shares is measured as one for all further ones, and takes no room
-//! from others.
+//! Client IDs and IPv6 addresses are free to invent, so each share has an *owner* that is not: a user or a network.
+//! Beyond a limit, an owner's further shares use one common meter, so that they cannot crowd out other owners.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -16,29 +15,29 @@ use parking_lot::Mutex;
 
 use super::rate::{Measured, Rate};
 
-/// Who is silent for so long is forgotten.
+/// A meter expires after this long without use.
 const IDLE_MAX_MS: i64 = 60 * 60 * 1000;
 
-/// With more than these, who is silent is forgotten sooner.
+/// Above this many meters, idle ones expire sooner.
 const MANY: usize = 10_000;
 
-/// When there are so many, further shares are measured with their owner.
+/// Above this many meters, new shares use their owner's meter.
 const METERS_MAX: usize = 100_000;
 
-/// There are never more, be they of owners.
+/// The hard limit on meters, including those of owners.
 const OWNERS_MAX: usize = 2 * METERS_MAX;
 
-/// How often it is looked who can be forgotten.
+/// How often idle meters are expired.
 const TIDY_INTERVAL_MS: i64 = 10_000;
 
-/// The windows of the average throttle time: those of Kafka's metrics.
+/// The windows of the average throttle time, as in Kafka's metrics.
 const THROTTLE_WINDOWS: Windows = Windows { samples: 2, sample_ms: 30_000 };
 
-/// All shares of one kind of use.
+/// The meters of one quota type.
 #[derive(Debug)]
 pub(super) struct Meters<S> {
     windows: Windows,
-    /// So many shares an owner may have.
+    /// The maximum number of shares per owner.
     owned_max: usize,
     all: Mutex<All<S>>,
 }
@@ -46,7 +45,7 @@ pub(super) struct Meters<S> {
 #[derive(Debug)]
 struct All<S> {
     by_share: HashMap<S, Owned<S>>,
-    /// How many shares each owner has besides himself.
+    /// The number of shares of each owner, not counting the owner's own meter.
     owned: HashMap<S, usize>,
     tidied_ms: i64,
 }
@@ -57,7 +56,7 @@ struct Owned<S> {
     meter: Arc<Meter>,
 }
 
-/// What one share uses.
+/// The usage of one share.
 #[derive(Debug)]
 pub(super) struct Meter {
     windows: Windows,
@@ -71,12 +70,12 @@ struct State {
     seen_ms: i64,
 }
 
-/// One share at the moment, for metrics.
+/// A snapshot of one meter, for metrics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metered<S> {
     pub share: S,
     pub per_second: f64,
-    /// The average of the times for which it was throttled; `None` where it was not lately.
+    /// The average throttle time, or `None` if the share was not throttled recently.
     pub throttle_ms: Option<f64>,
 }
 
@@ -90,8 +89,8 @@ impl<S: Clone + Eq + Hash> Meters<S> {
         self.windows
     }
 
-    /// The meter of a share, or that of its owner if there is no room for more of his. Keep it as long as its
-    /// clients are there: it is not forgotten then. `None`: there is no room for more owners either.
+    /// Returns the meter of `share`, or that of `owner` if a limit is reached. A meter does not expire while the caller
+    /// holds it. Returns `None` if the hard limit is reached.
     pub(super) fn of(&self, share: &S, owner: &S, now_ms: i64) -> Option<Arc<Meter>> {
         let mut all = self.all.lock();
         if let Some(known) = all.by_share.get(share) {
@@ -147,7 +146,7 @@ impl Meter {
         Self { windows, state }
     }
 
-    /// Notes a use, and says how fast all of it goes now.
+    /// Records usage and returns the new rate.
     pub(super) fn record(&self, amount: f64, now_ms: i64) -> Measured {
         let mut state = self.state.lock();
         state.seen_ms = now_ms;
@@ -155,10 +154,10 @@ impl Meter {
         state.rate.measure(self.windows, now_ms)
     }
 
-    /// Notes a use unless it would exceed the limit. `Err`: after how many milliseconds it would not.
+    /// Records usage unless it would exceed the limit, in which case the error is the throttle time in milliseconds.
     ///
-    /// Who has used nothing lately may, whatever it is: otherwise a batch would never be read that is larger
-    /// than what the limit lets through in all windows.
+    /// A share without recent usage is always admitted. Otherwise a batch larger than the quota of all windows could
+    /// never be fetched.
     pub(super) fn admit(&self, amount: f64, limit: f64, now_ms: i64) -> Result<(), i64> {
         let mut state = self.state.lock();
         state.seen_ms = now_ms;
@@ -173,7 +172,7 @@ impl Meter {
         }
     }
 
-    /// How fast it goes, without a use.
+    /// Returns the current rate.
     pub(super) fn measure(&self, now_ms: i64) -> Measured {
         self.state.lock().rate.measure(self.windows, now_ms)
     }

@@ -1,12 +1,11 @@
-//! What clients use where there are quotas, and for how long they are held up: under the names that the
-//! JMX exporter gives Kafka's metrics.
+//! Client quota usage and throttle times, under the JMX exporter names of Kafka's metrics.
 
 use broker_common::prometheus::exposition::Exposition;
 use controller::image::client_quotas::QuotaKey;
 
 use crate::quota::Quotas;
 
-/// Names and descriptions of one kind of use: how fast it goes, and the time that is waited for it.
+/// The name and help text of a usage rate and of its throttle time.
 type Names = [(&'static str, &'static str); 2];
 
 const THROTTLED: &str = "Average recent throttle time in milliseconds.";
@@ -26,6 +25,7 @@ const REQUESTS: Names = [
     ("kafka_server_request_throttle_time", THROTTLED),
 ];
 
+/// Writes the usage of every client, listener and address that is metered.
 pub fn collect(quotas: &Quotas, out: &mut Exposition) {
     for (key, shares) in quotas.clients.metered() {
         let [rate, throttled] = match key {

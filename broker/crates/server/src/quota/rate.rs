@@ -1,15 +1,14 @@
-//! How fast something goes, measured over windows as Kafka measures it (`SampledStat` and `Rate` of its
-//! metrics): so clients are throttled for the same times.
+//! Windowed rates, computed like Kafka's `SampledStat` and `Rate` so that clients get the same throttle times.
 //!
-//! Pure: the time is a parameter, in milliseconds of a clock that never goes back.
+//! All times are parameters, in milliseconds of a monotonic clock.
 
 use broker_config::quota::Windows;
 
-/// What has gone by in the last windows.
+/// The recent samples of one rate.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
     samples: Vec<Sample>,
-    /// The place of the newest sample.
+    /// The index of the newest sample.
     current: usize,
 }
 
@@ -21,7 +20,7 @@ struct Sample {
     count: f64,
 }
 
-/// A rate at one moment.
+/// A rate at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Measured {
     pub per_second: f64,
@@ -35,7 +34,7 @@ impl Sample {
 }
 
 impl Rate {
-    /// Notes an amount; a negative one takes back what was noted before.
+    /// Records an amount. A negative amount undoes an earlier one.
     pub fn record(&mut self, amount: f64, windows: Windows, now_ms: i64) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
@@ -45,7 +44,7 @@ impl Rate {
             .get(self.current)
             .is_some_and(|sample| now_ms - sample.began_ms >= windows.sample_ms);
         if is_full {
-            // One more than the windows: the oldest may lie within them by a part.
+            // Keep one extra sample, because the oldest may still overlap the window.
             self.current = (self.current + 1) % (windows.samples + 1);
             match self.samples.get_mut(self.current) {
                 Some(oldest) => *oldest = Sample::new(now_ms),
@@ -59,12 +58,13 @@ impl Rate {
         }
     }
 
+    /// Returns the current rate.
     pub fn measure(&mut self, windows: Windows, now_ms: i64) -> Measured {
         self.forget(windows, now_ms);
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         let oldest = self.samples.iter().map(|sample| sample.began_ms).min().unwrap_or(now_ms);
         let elapsed_ms = now_ms - oldest;
-        // A client that has just begun is measured as if it had been silent before.
+        // Pad the window of a new client, as if it had been idle before.
         let whole = elapsed_ms / windows.sample_ms;
         let wanted = i64::try_from(windows.samples).unwrap_or(i64::MAX) - 1;
         let missing = (wanted - whole).max(0);
@@ -72,7 +72,7 @@ impl Rate {
         Measured { per_second: sum / (window_ms as f64 / 1000.0), window_ms }
     }
 
-    /// The average of what was recorded, `None` where nothing was lately.
+    /// Returns the average of the recent amounts, or `None` if there are none.
     pub fn average(&mut self, windows: Windows, now_ms: i64) -> Option<f64> {
         self.forget(windows, now_ms);
         let count: f64 = self.samples.iter().map(|sample| sample.count).sum();
@@ -90,10 +90,10 @@ impl Rate {
 }
 
 impl Measured {
-    /// For how long nothing may be added until the rate is down at the limit; `None` if it is not above.
+    /// Returns the time until the rate falls to `limit`, or `None` if it does not exceed it.
     pub fn excess_ms(self, limit: f64) -> Option<i64> {
         let excess = (self.per_second - limit) / limit * self.window_ms as f64;
-        // Java's Math.round, which goes up from the middle.
+        // Round half up, like Java's `Math.round`.
         (self.per_second > limit).then(|| (excess + 0.5).floor() as i64)
     }
 }

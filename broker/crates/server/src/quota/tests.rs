@@ -1,4 +1,4 @@
-//! The quotas with a made-up clock, and beside what Kafka's own classes say.
+//! Tests of quotas with a simulated clock, and comparisons with Kafka's quota classes.
 
 mod connections;
 
@@ -20,10 +20,10 @@ use super::{ClientQuotas, Usage, cpu_time};
 
 const WINDOWS: Windows = Windows { samples: 11, sample_ms: 1000 };
 
-/// A megabyte.
+/// One MiB.
 const MB: usize = 1 << 20;
 
-/// An entity, such as `("user", "alice")`, where an empty name is the default; and one of its quotas.
+/// An entity such as `("user", "alice")`, and one of its quotas. An empty name means the default entity.
 type Set<'a> = (&'a [(&'a str, &'a str)], QuotaKey, f64);
 
 pub(super) fn image(quotas: &[Set<'_>]) -> ClientQuotasImage {
@@ -71,7 +71,7 @@ fn ms(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap()
 }
 
-/// The bytes that a producer gets through in so long a time, with requests that take a millisecond.
+/// Returns the bytes that a producer writes until `until_ms`, if each request takes a millisecond.
 fn produced(quotas: &ClientQuotas, usage: &Usage<'_>, until_ms: i64) -> usize {
     let (mut now_ms, mut bytes) = (0, 0);
     while now_ms < until_ms {
@@ -81,7 +81,7 @@ fn produced(quotas: &ClientQuotas, usage: &Usage<'_>, until_ms: i64) -> usize {
     bytes
 }
 
-/// The bytes that a consumer gets in so long a time, which takes a new connection every time, and waits for no longer than it must.
+/// Returns the bytes that a consumer gets until `until_ms`, if it reconnects and retries every millisecond.
 fn fetched(quotas: &ClientQuotas, user: &str, at_once: usize, until_ms: i64) -> usize {
     let mut bytes = 0;
     for now_ms in 0..until_ms {
@@ -100,7 +100,7 @@ fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
         (alice, QuotaKey::ConsumerByteRate, 2.0 * MB as f64),
     ]));
     let (alice, bob) = (connection("alice"), connection("bob"));
-    // Whole windows: after a silence a client may use those of ten seconds at once, as in Kafka.
+    // Use whole windows. As in Kafka, an idle client may burst ten seconds' worth of its quota.
     let seconds = 33;
     let written = produced(&quotas, &produce(&alice, "p", MB / 8), seconds * 1000);
     let read = fetched(&quotas, "alice", MB / 4, seconds * 1000);
@@ -108,7 +108,7 @@ fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
         let rate = bytes as f64 / seconds as f64;
         assert!((rate / wanted as f64 - 1.0).abs() < 0.1, "{rate} instead of {wanted}");
     }
-    // A request after the other, and never a pause.
+    // A client without a quota is never throttled.
     let free = produced(&quotas, &produce(&bob, "p", MB), 1000);
     assert_eq!(free, 1000 * MB);
 }
@@ -121,7 +121,7 @@ fn connections_of_one_user_share_his_quota_and_client_ids_have_their_own() {
     ]));
     let (first, second, bob) = (connection("alice"), connection("alice"), connection("bob"));
     assert_eq!(quotas.record_at(&produce(&first, "a", 10_000), 0), Duration::ZERO);
-    // Twice as much as there may be in ten seconds.
+    // This is twice the quota for ten seconds.
     assert_eq!(quotas.record_at(&produce(&second, "b", 10_000), 0), Duration::from_secs(10));
     assert_eq!(quotas.record_at(&produce(&bob, "a", 10_000), 0), Duration::ZERO);
     assert_eq!(quotas.record_at(&produce(&bob, "b", 10_000), 0), Duration::ZERO);
@@ -185,7 +185,7 @@ fn nothing_is_kept_of_who_has_not_logged_in() {
     assert_eq!(quotas.metered_at(0).map(|(_, metered)| metered.len()).sum::<usize>(), 0);
 }
 
-/// He is measured as one for the rest of them, and others go on as before.
+/// The user's further client IDs share one meter, and other users are unaffected.
 #[test]
 fn a_user_with_very_many_client_ids_takes_no_room_from_others() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
@@ -215,7 +215,7 @@ fn long_client_ids_are_kept_as_short_ones() {
     assert_eq!(lengths, [125, 125]);
 }
 
-/// In the order of time; a client that has gone is no longer measured.
+/// A meter expires only after its connection has closed.
 #[test]
 fn client_ids_that_come_and_go_are_forgotten() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
@@ -227,14 +227,14 @@ fn client_ids_that_come_and_go_are_forgotten() {
     let stays = connection("alice");
     quotas.record_at(&produce(&stays, "stays", 1), 0);
     assert_eq!(known(WINDOWS.memory_ms() - 1), 20_001);
-    // There were very many: nobody waits for an hour.
+    // With this many meters, they expire early instead of after an hour.
     assert_eq!(known(WINDOWS.memory_ms()), 1);
     quotas.record_at(&produce(&connection("alice"), "few", 1), 20_000);
     assert_eq!(known(20_000 + 60 * 60 * 1000 - 1), 2);
     assert_eq!(known(20_000 + 60 * 60 * 1000), 1);
 }
 
-/// `tests/java/Quotas.java` has written what Kafka's own classes say.
+/// `tests/java/Quotas.java` generated the expected values with Kafka's classes.
 #[test]
 fn rates_and_throttle_times_are_those_of_kafka() {
     let (mut rate, mut windows, mut limit) = (None, WINDOWS, 0.0);
@@ -277,7 +277,7 @@ fn clients_are_measured_as_long_as_configured() {
     assert_eq!(quotas.record_at(&produce(&alice, "", 10_000), 15_000), Duration::ZERO);
 }
 
-/// Kafka's own choice for all 255 sets of quotas that can match a client.
+/// Compares the selected quota with Kafka's for all 255 combinations of entities that can match a client.
 #[test]
 fn the_quota_that_counts_is_that_of_kafka() {
     let key = QuotaKey::ProducerByteRate;
@@ -311,7 +311,6 @@ fn the_quota_that_counts_is_that_of_kafka() {
     assert_eq!(compared, 255);
 }
 
-/// A connection that computes and waits: only the former counts.
 #[tokio::test]
 async fn what_a_connection_waits_for_is_no_processor_time() {
     let alice = connection("alice");
@@ -327,7 +326,7 @@ async fn what_a_connection_waits_for_is_no_processor_time() {
     };
     cpu_time::measured(&limited, &alice, serving).await;
     assert!(spent >= worked && spent < waited, "{spent:?}");
-    // Where nobody's is limited it is not measured.
+    // Without a request quota, CPU time is not measured.
     let free = quotas(&ClientQuotasImage::default());
     alice.extensions.get::<Account>().cpu_time.take();
     cpu_time::measured(&free, &alice, async { tokio::task::yield_now().await }).await;

@@ -1,7 +1,7 @@
-//! Why leaders and ISRs change: found in what else the metadata has changed at the same moment.
+//! Logs leader and ISR changes. The cause is inferred from the other changes in the same metadata update.
 //!
-//! Each change is one line, in the log of the broker that leads; where nobody leads, of all that have a
-//! replica. Those that one cause makes at one moment are one line together.
+//! The leader logs each change, or every replica does if the partition has no leader. Simultaneous changes with the
+//! same cause share one line.
 
 mod together;
 
@@ -17,7 +17,7 @@ use super::Partition;
 use super::isr_reason::IsrReason;
 use super::leader::IsrChanged;
 
-/// What has happened to a broker between two images.
+/// A change to a broker between two metadata images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Happened {
     IsUnregistered,
@@ -28,22 +28,22 @@ enum Happened {
     LostDirectory,
 }
 
-/// Why another broker leads, or the same one in a new epoch.
+/// The cause of a new leader or leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
-    /// Of whoever led before.
+    /// An event on the previous leader.
     Happened(i32, Happened),
-    /// Nobody led before.
+    /// The partition had no leader before.
     IsBack,
-    /// The first replica leads where it can.
+    /// A preferred leader election. Holds the previous leader.
     IsPreferred(i32),
     Elected(i32),
-    /// The same one leads other replicas.
+    /// The leader is unchanged, but the replica set has changed.
     IsMoved,
     NewEpoch,
 }
 
-/// Two images, the second of which a broker has just taken over.
+/// The previous metadata image and the one that the broker has just applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Images<'a> {
     pub(super) before: &'a MetadataImage,
@@ -90,8 +90,8 @@ impl Images<'_> {
         }
     }
 
-    /// Says which partitions of this broker are led otherwise than before, and which that it leads have
-    /// another ISR. Returns the number of unclean elections that this broker won.
+    /// Logs the leader changes of local partitions and the ISR changes of those that this broker leads. Returns the
+    /// number of unclean elections that this broker won.
     pub(super) fn say(
         self,
         node_id: i32,
@@ -105,8 +105,8 @@ impl Images<'_> {
         unclean as u64
     }
 
-    /// What to say if a partition is led by another broker or in another epoch. Of one that is new, or
-    /// that has a single replica and was started anew, nobody wants to hear.
+    /// Returns the log entry for a new leader or epoch. New partitions, and single-replica partitions after a clean
+    /// election, are not logged.
     fn leadership(self, node_id: i32, partition: &Partition) -> Option<Change> {
         let registration = |image: &MetadataImage| {
             let topic = image.topics.by_id(&partition.topic_id())?;
@@ -137,7 +137,7 @@ impl Images<'_> {
         Some(Change { level, what, alone, partition, state: Some(State { epoch, end, isr }) })
     }
 
-    /// How the ISR of a partition has changed that this broker leads.
+    /// Returns the log entry for an ISR change of a partition that this broker leads.
     fn isr(self, partition: &Partition, changed: &IsrChanged) -> Change {
         let IsrChanged { before, now, reasons } = changed;
         let (causes, details) = if reasons.is_empty() {
@@ -156,7 +156,7 @@ impl Images<'_> {
         }
     }
 
-    /// Why an ISR is another one for which this broker did not ask.
+    /// Returns the causes of an ISR change that this broker did not request.
     fn causes_of_isr(self, partition: &Partition, changed: &IsrChanged) -> Vec<String> {
         let topic = self.now.topics.by_id(&partition.topic_id());
         let number = partition.topic_partition().partition;

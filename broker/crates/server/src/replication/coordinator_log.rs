@@ -1,4 +1,4 @@
-//! The partitions of an internal topic, as its coordinator writes and reads them.
+//! Appends to and replays the partitions of an internal topic on behalf of its coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::error_mapping::ToErrorCode;
 /// How often an append that waits for a hung directory checks whether it can proceed.
 const HUNG_RETRY: Duration = Duration::from_millis(50);
 
-/// The internal topic's partitions on this broker.
+/// The local partitions of an internal topic.
 #[derive(Clone, Debug)]
 pub struct ReplicaLog {
     topic: &'static str,
@@ -49,7 +49,7 @@ impl From<AppendError> for NotAppended {
 }
 
 impl ReplicaLog {
-    /// Must be called within the runtime.
+    /// Creates the log for `topic`. Must be called within the Tokio runtime.
     pub fn new(
         topic: &'static str,
         replicas: Arc<ReplicaManager>,
@@ -110,7 +110,7 @@ impl ReplicaLog {
         partition.acks_of_coordinators(self.config.load().durability)
     }
 
-    /// The partition, if this broker leads it in this epoch.
+    /// Returns the partition if this broker leads it in this epoch.
     fn led(&self, partition: i32, epoch: i32) -> Option<Arc<Partition>> {
         let partition = self.replicas.partition(self.topic, partition)?;
         let is_led = partition.is_leader() && partition.leadership().epoch == epoch;
@@ -177,7 +177,7 @@ impl CoordinatorLog for ReplicaLog {
 
     fn has_enough_in_sync(&self, partition: i32) -> bool {
         let partition = self.replicas.partition(self.topic, partition);
-        // Without a log there is another error, which an append finds.
+        // A missing log is a different error, which the append reports.
         partition.is_none_or(|partition| {
             let min = partition.log().map(|log| log.config().min_insync_replicas);
             !partition.is_hung() && min.is_none_or(|min| partition.has_enough_in_sync(min))
@@ -224,7 +224,7 @@ impl CoordinatorLog for ReplicaLog {
             })?;
             let bytes = slices.to_bytes().map_err(|error| storage(&error))?;
             if bytes.is_empty() {
-                // Compaction has left nothing of what was between here and the end.
+                // Compaction has removed all records between here and the end.
                 break;
             }
             let (whole, next) = whole_batches(&bytes);
@@ -239,7 +239,7 @@ impl CoordinatorLog for ReplicaLog {
     }
 }
 
-/// How many bytes are whole batches, and the offset after them. A read may end within a batch.
+/// Returns the length of the complete batches and the offset after them. A read may end within a batch.
 fn whole_batches(bytes: &Bytes) -> (usize, i64) {
     let mut whole = (0, 0);
     for batch in split_batches(bytes.clone()) {

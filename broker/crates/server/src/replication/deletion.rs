@@ -1,5 +1,5 @@
-//! A DeleteRecords that waits for the followers: until all in-sync replicas have deleted too, a new
-//! leader could bring the records back.
+//! A delayed DeleteRecords. It waits until all in-sync replicas have deleted the records, because a new leader could
+//! otherwise bring them back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Partition;
 use crate::error_mapping::ToErrorCode;
 
-/// A partition of which the leader has deleted everything before an offset.
+/// A partition whose leader has deleted all records before an offset.
 #[derive(Debug)]
 pub struct Deletion {
     partition: Arc<Partition>,
@@ -19,13 +19,15 @@ pub struct Deletion {
 }
 
 impl Deletion {
+    /// Starts tracking the deletion of the records before `offset`.
     pub fn new(partition: Arc<Partition>, offset: i64) -> Self {
-        // Followers are told at once.
+        // Wake delayed follower fetches, so that they see the new log start offset immediately.
         partition.wake_waiters();
         Self { partition, offset }
     }
 
-    /// Where the partition begins on all in-sync replicas, and whether all have deleted.
+    /// Returns the low watermark and the error code, which is `RequestTimedOut` until all in-sync replicas have
+    /// deleted.
     pub fn outcome(&self) -> (i64, ErrorCode) {
         match self.partition.leader_log(-1) {
             Err(error) => (-1, error.error_code()),
@@ -37,7 +39,7 @@ impl Deletion {
     }
 }
 
-/// Waits until nothing is to be waited for, at most so long.
+/// Waits until all deletions have completed or failed, for at most `max_wait`.
 pub async fn until_followed(deletions: &[&Deletion], max_wait: Duration) {
     let deadline = Instant::now() + max_wait;
     let waiter = Arc::new(Notify::new());

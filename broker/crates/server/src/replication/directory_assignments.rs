@@ -1,9 +1,8 @@
-//! Tells the controller in which log directory each replica of this broker lies (KIP-858).
+//! Reports the log directory of each local replica to the controller (KIP-858).
 //!
-//! With several directories the broker chooses, and the metadata has to remember: at the next start
-//! a partition whose directory is missing must be offline, not begun anew elsewhere. The
-//! metadata publisher only queues what it found; a task of its own submits it, one command at a
-//! time, so that the partitions of a large request or of many small ones share a raft entry.
+//! The broker chooses the directory and the metadata records it, so that a partition whose directory is missing at
+//! startup goes offline instead of being recreated elsewhere. The metadata publisher only queues the assignments. A
+//! separate task submits one command at a time, so that many partitions share a Raft entry.
 
 use std::time::Duration;
 
@@ -18,14 +17,13 @@ use tokio::sync::Notify;
 
 use super::Partition;
 
-/// Replicas in one command: an entry of the metadata log stays below a megabyte.
+/// The maximum number of replicas per command, which keeps a metadata log entry below 1 MB.
 const REPLICAS_PER_COMMAND_MAX: usize = 5_000;
 
-/// How long to wait when the controller cannot take a command now, as on a full disk.
+/// The backoff after the controller fails to accept a command, for example because its disk is full.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the controller has to be told. At most one entry for each replica of this broker that was
-/// opened since the start.
+/// The assignments still to be reported: at most one for each replica opened since startup.
 #[derive(Debug, Default)]
 pub struct DirectoryAssignments {
     pending: Mutex<Vec<ReplicaDirectory>>,
@@ -33,7 +31,7 @@ pub struct DirectoryAssignments {
 }
 
 impl DirectoryAssignments {
-    /// Has the controller told soon. Does not wait.
+    /// Queues an assignment without waiting.
     pub(super) fn push(&self, replica: ReplicaDirectory) {
         self.pending.lock().push(replica);
         self.pushed.notify_one();
@@ -53,7 +51,7 @@ impl DirectoryAssignments {
         }
     }
 
-    /// Submits what is pushed until the controller stops.
+    /// Submits queued assignments until the controller stops.
     pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
         loop {
             let replicas = self.take();

@@ -1,9 +1,8 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers what a consumer fetches, requests
-//! name only what changes, and answers only what has changed.
+//! Incremental fetch sessions (KIP-227). The broker caches the partitions that a client fetches, so that requests and
+//! responses contain only changes.
 //!
-//! A request takes the session out of the cache while it works and puts it back when it is
-//! answered, so that no lock is held meanwhile. A second request of the same session at the same
-//! time is a client's mistake and gets INVALID_FETCH_SESSION_EPOCH.
+//! A request takes its session out of the cache and returns it with the response, so no lock is held in between. A
+//! concurrent request for the same session is a client error and gets `INVALID_FETCH_SESSION_EPOCH`.
 //!
 //! A session belongs to the principal that created it. Followers have a cache of their own, so consumers can neither
 //! evict their sessions nor keep them from getting one.
@@ -20,7 +19,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::Partition;
 
-/// A session that was not used for this long makes room for a new one. Kafka's value.
+/// The idle time after which a session can be evicted for a new one, as in Kafka.
 const EVICTION_MS: i64 = 120_000;
 
 /// The memory of one partition without its topic name. The index is a hash table that is at least about half full.
@@ -36,13 +35,13 @@ const FOLLOWER_LIMITS: Limits = Limits {
     fix: "Check which clients have the ClusterAction permission.",
 };
 
-/// The epoch of a request that wants a new session.
+/// The session epoch that requests a new session.
 pub const INITIAL_EPOCH: i32 = 0;
 
-/// The epoch of a request that wants none.
+/// The session epoch that requests no session, and closes an existing one.
 pub const FINAL_EPOCH: i32 = -1;
 
-/// All sessions of this broker.
+/// All fetch sessions of this broker.
 #[derive(Debug)]
 pub struct FetchSessionCache {
     consumers: Mutex<FairCache<i32, Slot>>,
@@ -62,14 +61,14 @@ struct Slot {
     created_ms: i64,
     /// The [`FetchSession::heap_bytes`] that the cache was charged.
     bytes: usize,
-    /// `None` while a request works with it.
+    /// `None` while a request is using the session.
     session: Option<FetchSession>,
 }
 
-/// What one consumer fetches.
+/// The partitions that one client fetches.
 #[derive(Debug, Default)]
 pub struct FetchSession {
-    /// 0: the request has no session.
+    /// 0 if the request has no session.
     pub id: i32,
     /// The epoch that the next request must have.
     pub epoch: i32,
@@ -78,14 +77,14 @@ pub struct FetchSession {
     index: HashMap<Key, usize>,
     /// The sum of the lengths of the topic names in `entries`.
     name_bytes: usize,
-    /// Where the next fetch starts, so that every partition has its turn.
+    /// The index at which the next fetch starts, so that all partitions are served in turn.
     start: usize,
-    /// The generation of the replica manager that the partitions were looked up in.
+    /// The replica manager generation at which the partitions were last looked up.
     pub generation: Option<u64>,
 }
 
-/// Names a partition as the client does: by topic name, or by topic id. The name is a copy: a session outlives the
-/// frame of its request.
+/// Identifies a partition as the client does, by topic name or topic id. The name is copied because a session outlives
+/// its request buffer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
     pub topic: StrBytes,
@@ -93,21 +92,21 @@ pub struct Key {
     pub partition: i32,
 }
 
-/// One partition of a fetch.
+/// One partition of a fetch session.
 #[derive(Debug)]
 pub struct Entry {
     pub key: Key,
     pub wanted: Wanted,
-    /// The name of a topic that was found by its id, also after it has gone.
+    /// The name of a topic that was resolved by id. It is kept after the topic is deleted.
     pub name: Option<Arc<str>>,
-    /// What was found for the key.
+    /// The local replica, or the error for the response.
     pub partition: Result<Arc<Partition>, ErrorCode>,
     pub known: Known,
     /// Whether a fetch of this session has found the partition in the cluster.
     pub has_existed: bool,
 }
 
-/// What the client wants of a partition.
+/// The client's fetch offset and parameters for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
     pub fetch_offset: i64,
@@ -117,25 +116,26 @@ pub struct Wanted {
     pub log_start_offset: i64,
 }
 
-/// What the client was told of a partition.
+/// The offsets last sent to the client for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// -1: it must be told again.
+    /// -1 forces the partition into the next response.
     pub high_watermark: i64,
     pub log_start_offset: i64,
 }
 
 impl Known {
-    /// Nothing was told.
+    /// Nothing has been sent yet.
     pub const NOTHING: Known = Known { high_watermark: -1, log_start_offset: -1 };
 }
 
 impl FetchSession {
+    /// Creates an empty session.
     pub fn new(uses_topic_ids: bool) -> Self {
         Self { uses_topic_ids, ..Self::default() }
     }
 
-    /// Adds or changes a partition.
+    /// Adds or updates a partition.
     pub fn set(&mut self, key: Key, wanted: Wanted) {
         if let Some(entry) = self.index.get(&key).and_then(|index| self.entries.get_mut(*index)) {
             entry.wanted = wanted;
@@ -146,8 +146,7 @@ impl FetchSession {
         self.generation = None;
     }
 
-    /// As [`FetchSession::set`] for a request that names each partition once and whose session is
-    /// not kept: nothing is looked up.
+    /// Like [`FetchSession::set`], but without the index lookup. For a full request without duplicate partitions.
     pub fn push(&mut self, key: Key, wanted: Wanted) {
         let partition = Err(ErrorCode::UnknownTopicOrPartition);
         let known = Known::NOTHING;
@@ -155,7 +154,7 @@ impl FetchSession {
         self.entries.push(Entry { key, wanted, name: None, partition, known, has_existed: false });
     }
 
-    /// Forgets a partition.
+    /// Removes a partition.
     pub fn remove(&mut self, key: &Key) {
         let Some(index) = self.index.remove(key) else { return };
         self.name_bytes -= self.entries.swap_remove(index).key.topic.len();
@@ -164,28 +163,30 @@ impl FetchSession {
         }
     }
 
+    /// Returns the number of partitions.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
+    /// Returns whether the session has no partitions.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// All partitions, whose turn it is first.
+    /// Returns all partitions in the order in which they are served.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         let (head, tail) = self.entries.split_at(self.start.min(self.entries.len()));
         tail.iter().chain(head)
     }
 
-    /// As [`FetchSession::entries`], to be changed.
+    /// The mutable version of [`FetchSession::entries`].
     pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
         let start = self.start.min(self.entries.len());
         let (head, tail) = self.entries.split_at_mut(start);
         tail.iter_mut().chain(head)
     }
 
-    /// The partition `served` places after the first one had data: the next fetch starts behind.
+    /// Makes the next fetch start after the partition at position `served` in the current order.
     pub fn rotate(&mut self, served: usize) {
         if !self.entries.is_empty() {
             self.start = (self.start + served + 1) % self.entries.len();
@@ -197,7 +198,7 @@ impl FetchSession {
         self.entries.capacity() * PARTITION_BYTES + self.name_bytes
     }
 
-    /// Makes the partitions findable.
+    /// Rebuilds the index.
     fn index(&mut self) {
         self.index.clear();
         for (place, entry) in self.entries.iter().enumerate() {
@@ -237,7 +238,7 @@ impl FetchSessionCache {
         self.lock(owner).remove(owner.principal, &id);
     }
 
-    /// Takes a session out for a request with this epoch. [`FetchSessionCache::put_back`] follows.
+    /// Takes a session out of the cache for a request with this epoch. Return it with [`FetchSessionCache::put_back`].
     ///
     /// # Errors
     /// `FETCH_SESSION_ID_NOT_FOUND` if the session is missing or belongs to another principal.
@@ -266,7 +267,7 @@ impl FetchSessionCache {
     pub fn put_back(&self, owner: Owner<'_>, session: FetchSession, now_ms: i64) {
         let (id, bytes) = (session.id, session.heap_bytes());
         let mut sessions = self.lock(owner);
-        // It is gone if it was evicted or ended meanwhile.
+        // The session may have been evicted or closed in the meantime.
         let Some(slot) = sessions.get_mut(owner.principal, &id, now_ms) else { return };
         slot.session = Some(session);
         if std::mem::replace(&mut slot.bytes, bytes) != bytes
@@ -276,7 +277,7 @@ impl FetchSessionCache {
         }
     }
 
-    /// Stores `session` under a new ID and returns the ID. Returns 0 if there is no room; the client then continues
+    /// Stores `session` under a new ID and returns the ID. Returns 0 if the cache is full; the client then continues
     /// without a session.
     pub fn create(&self, owner: Owner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
         session.entries.shrink_to_fit();
@@ -311,7 +312,7 @@ impl FetchSessionCache {
     }
 }
 
-/// The epoch after `epoch`: it never becomes 0 or negative.
+/// Returns the next session epoch, which wraps around to 1.
 pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
@@ -331,7 +332,7 @@ fn evict_smaller(
     smallest.is_some_and(|id| sessions.remove(principal, &id).is_some())
 }
 
-/// A number that clients cannot guess.
+/// Returns a number that clients cannot guess.
 fn random_u32() -> u32 {
     let random = storage::random_id::random_uuid().unwrap_or(Uuid::ONE);
     random.as_bytes().first_chunk().map_or(1, |bytes| u32::from_be_bytes(*bytes))

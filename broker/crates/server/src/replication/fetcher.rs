@@ -1,17 +1,17 @@
-//! Follows other brokers: some tasks for each leader, each with a connection and a fetch session.
+//! Replica fetchers: several tasks per leader, each with its own connection and fetch session.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `fetcher/link.rs` | one such task: asks, and hands out what the answers say |
-//! | `fetcher/doubts.rs` | leaders that may have died a moment ago |
-//! | `fetcher/session.rs` | its side of a fetch session (KIP-227) |
-//! | `fetcher/follow.rs` | what an answer does to one partition |
+//! | `fetcher/task.rs` | one fetcher task: sends Fetch requests and processes the responses |
+//! | `fetcher/suspected_leaders.rs` | leaders that may have just failed |
+//! | `fetcher/session.rs` | the follower's side of a fetch session (KIP-227) |
+//! | `fetcher/follow.rs` | applies a response to one partition |
 //!
-//! Replicas that catch up have lanes of their own: producers wait for those that are in sync, and large
-//! answers must not hold those up.
+//! Replicas that are catching up use separate fetchers (lanes). Producers wait for the in-sync replicas, which must not
+//! be delayed by large catch-up responses.
 //!
-//! Whoever changes a partition's leader only drops the partition into the new leader's inbox. The old
-//! leader's fetcher finds out by itself, at the latest when that one refuses it.
+//! A leader change only puts the partition into the inbox of the new leader's fetcher. The old fetcher drops it on its
+//! own, at the latest when the old leader rejects the fetch.
 
 pub mod doubts;
 pub(crate) mod follow;
@@ -36,16 +36,16 @@ use crate::node::NodeContext;
 use doubts::Doubts;
 use link::Link;
 
-/// The first pause before what has failed is tried again.
+/// The initial backoff after a failure.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// A partition, as the fetch names it.
+/// A topic id and a partition index.
 type Key = (Uuid, i32);
 
-/// What this broker follows.
+/// All replica fetchers of this broker.
 #[derive(Debug)]
 pub struct ReplicaFetchers {
-    /// As many as there are brokers that have ever led something, times their lanes.
+    /// One inbox per lane for each broker that this one has ever followed.
     inboxes: Mutex<HashMap<Source, Arc<Inbox>>>,
     new_source: Notify,
     /// `num.replica.fetchers`.
@@ -53,14 +53,14 @@ pub struct ReplicaFetchers {
     doubts: Doubts,
 }
 
-/// Whom a fetcher asks, and for which replicas.
+/// Identifies a fetcher by its leader and lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Source {
     leader: i32,
     lane: Lane,
 }
 
-/// Partitions are spread over the lanes of their kind.
+/// A fetcher's kind and number. Partitions are hashed over the lanes of their kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Lane {
     InSync(u64),
@@ -77,7 +77,7 @@ impl Lane {
 }
 
 impl Lane {
-    /// Counts what was fetched towards this broker's quota.
+    /// Charges fetched bytes to the follower replication quota.
     fn record(
         self,
         node: &NodeContext,
@@ -90,7 +90,7 @@ impl Lane {
         }
     }
 
-    /// For how long a partition must not be fetched, by the same quota.
+    /// Returns how long the follower replication quota delays the next fetch of a partition.
     fn pause(
         self,
         node: &NodeContext,
@@ -104,7 +104,7 @@ impl Lane {
     }
 }
 
-/// Partitions that a fetcher has to look at: at most one entry for each that there is.
+/// The partitions that a fetcher must re-examine, with at most one entry each.
 #[derive(Debug, Default)]
 struct Inbox {
     partitions: Mutex<HashMap<Key, Arc<Partition>>>,
@@ -123,32 +123,31 @@ impl Default for ReplicaFetchers {
 }
 
 impl ReplicaFetchers {
-    /// The leaders that may have died a moment ago.
+    /// Returns the leaders that may have just failed.
     pub fn doubts(&self) -> &Doubts {
         &self.doubts
     }
 
-    /// Fetches over so many connections from each leader. Partitions must be told to
-    /// [`ReplicaFetchers::follow`] again.
+    /// Sets the number of fetchers per leader. All partitions must then be passed to [`ReplicaFetchers::follow`] again.
     pub(super) fn set_lanes(&self, lanes: u64) {
         self.lanes.store(lanes.max(1), Ordering::Release);
     }
 
-    /// A partition follows this leader from now on, or follows it in another way. Does not wait.
+    /// Assigns a partition to the fetcher for `leader` and its current lane. Does not wait.
     pub(super) fn follow(&self, leader: i32, partition: &Arc<Partition>) {
         let mut inboxes = self.inboxes.lock();
         inboxes.entry(self.source(leader, partition)).or_insert_with(|| {
             self.new_source.notify_one();
             Arc::default()
         });
-        // The lane that it has left must hear of it, or both would fetch it.
+        // Notify all lanes of this leader, or the previous lane would keep fetching the partition too.
         for (_, inbox) in inboxes.iter().filter(|(source, _)| source.leader == leader) {
             inbox.partitions.lock().insert(key(partition), partition.clone());
             inbox.arrived.notify_one();
         }
     }
 
-    /// Where the partition is fetched from now.
+    /// Returns the fetcher that is currently responsible for the partition.
     fn source_of(&self, partition: &Partition) -> Source {
         self.source(partition.leadership().leader, partition)
     }
@@ -159,7 +158,7 @@ impl ReplicaFetchers {
         Source { leader, lane }
     }
 
-    /// Runs a fetcher for each source that there is to follow, until the process ends.
+    /// Spawns a task for each fetcher as it becomes needed, until the process ends.
     pub async fn run(&self, node: Arc<NodeContext>, replicas: Arc<ReplicaManager>) {
         let mut running = HashMap::new();
         loop {

@@ -1,54 +1,53 @@
-//! What a follower does with its leader's answer: append, cut what has diverged, or begin anew.
+//! Decides, without I/O, how a follower handles a Fetch response: append, truncate or restart its log.
 //!
-//! No I/O. Leader epochs decide where logs part (KIP-101, 279, 320), never the high watermark. The
-//! leader says so in its answer to a fetch: the largest epoch that it knows of those up to the
-//! follower's last, and where that ended. If the follower does not know that epoch, it cuts to the
-//! end of the largest one below that it does know and asks again: each round drops an epoch, so the
-//! rounds end.
+//! Leader epochs determine where logs diverge (KIP-101, KIP-279, KIP-320), never the high watermark. The leader returns
+//! its largest epoch that does not exceed the follower's last one, with its end offset. If the follower does not have
+//! that epoch, it truncates to the end of its largest lower epoch and fetches again. Each round removes an epoch, so
+//! this terminates.
 
 use protocol_codec::ErrorCode;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 
-/// A partition in the leader's answer, without the records.
+/// One partition of a Fetch response, without the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderSays {
     pub error: ErrorCode,
-    /// An epoch and its end in the leader's log, if the logs have parted.
+    /// An epoch and its end offset in the leader's log, if the logs have diverged.
     pub diverging: Option<EpochEndOffset>,
     pub log_start_offset: i64,
     pub high_watermark: i64,
 }
 
-/// The follower's own log.
+/// The start and end offsets of the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLog {
     pub start: i64,
     pub end: i64,
 }
 
-/// What is to be done with the log before the next fetch.
+/// The action to apply to the log before the next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Append the records, if there are any, and take over the leader's offsets.
+    /// Append the records, if any, and adopt the leader's offsets.
     Append { high_watermark: i64, log_start_offset: i64 },
-    /// Drop everything from this offset on.
+    /// Remove all records from this offset on.
     Truncate { to: i64 },
-    /// Drop everything: the leader's log begins here, and nothing of ours continues it.
+    /// Remove all records and restart at the leader's log start offset, because the logs do not overlap.
     StartAt(i64),
-    /// Nothing can be had now.
+    /// Back off and retry.
     Wait(Wait),
 }
 
-/// What a follower waits for.
+/// The reason that a follower backs off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// The leader is another one, or led in another epoch: the metadata will say.
+    /// The leader or its epoch has changed, and a metadata update will follow.
     ForMetadata,
-    /// The leader cannot answer at the moment.
+    /// The leader returned a temporary error.
     ForLeader(ErrorCode),
 }
 
-/// Decides what follows from an answer. `own_end_of` is the follower's own answer to
+/// Returns the action for a response. `own_end_of` looks up an epoch's end offset in the follower's log, like
 /// OffsetForLeaderEpoch.
 pub fn next_step(
     says: &LeaderSays,
@@ -72,7 +71,7 @@ pub fn next_step(
     };
     let ours = own_end_of(theirs.epoch);
     let to = if ours.end_offset < 0 {
-        // No epoch of ours is as old: nothing is known to be common but what the leader names.
+        // The local log has no epoch that old, so the leader's end offset is the only bound.
         theirs.end_offset
     } else if ours.epoch == theirs.epoch {
         ours.end_offset.min(theirs.end_offset)
@@ -85,8 +84,8 @@ pub fn next_step(
     Step::Truncate { to: to.min(own.end) }
 }
 
-/// The leader has nothing at our end: its log begins later, or ends before and knows no epoch of
-/// ours. Without its log start nothing can be said.
+/// Handles a fetch offset outside the leader's log: that log starts later, or ends earlier and has none of the
+/// follower's epochs. Without the leader's log start offset, the follower can only wait.
 fn out_of_range(says: &LeaderSays, own: OwnLog) -> Step {
     match usable(says.log_start_offset) {
         Some(start) if start != own.end || own.start != own.end => Step::StartAt(start),

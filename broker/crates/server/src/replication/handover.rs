@@ -1,9 +1,9 @@
-//! A broker that stops gives away what it leads, and nothing is lost by it: not even records that were
-//! acknowledged with `acks=1`, which only this broker may have.
+//! Moves leadership to other replicas during controlled shutdown without losing records, including those written with
+//! `acks=1` that only this broker may have.
 //!
-//! It takes no more records first and waits until the in-sync replicas have all there are; only then
-//! the controller is asked for other leaders. That is a matter of milliseconds. Producers are answered
-//! after it, and so learn who leads instead of asking again and again.
+//! The broker first stops accepting writes and waits until the in-sync replicas have caught up. Only then does it
+//! request new leaders from the controller. This takes milliseconds. Produce responses are held until it is done, so
+//! that they carry the new leader instead of causing repeated retries.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,16 +14,16 @@ use tokio::time::timeout;
 use super::Partition;
 use super::replica_manager::ReplicaManager;
 
-/// Followers that need longer have stopped, or the partition is not given away at all.
+/// How long to wait for followers to catch up. One that needs longer has probably stopped.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
-/// Whether what this broker leads is being given away. It happens once, when the broker stops.
+/// Tracks whether leadership is being transferred, which happens once, at shutdown.
 #[derive(Debug, Default)]
 pub struct Handover {
     is_over: OnceLock<watch::Sender<bool>>,
 }
 
-/// The partitions that are given away.
+/// The partitions whose leadership is being transferred.
 #[derive(Debug)]
 pub struct Leaving {
     partitions: Vec<Arc<Partition>>,
@@ -31,16 +31,16 @@ pub struct Leaving {
 }
 
 impl Handover {
-    /// Waits, while partitions are being given away, until that is over.
+    /// Waits until the transfer is complete. Returns immediately if none has started.
     pub async fn settled(&self) {
         if let Some(is_over) = self.is_over.get() {
             let mut is_over = is_over.subscribe();
-            // The sender lives as long as this.
+            // The sender lives as long as `self`, so this cannot fail.
             let _over = is_over.wait_for(|over| *over).await;
         }
     }
 
-    /// Whoever waits goes on.
+    /// Marks the transfer as complete and wakes all waiters.
     pub fn end(&self) {
         if let Some(is_over) = self.is_over.get() {
             is_over.send_replace(true);
@@ -49,8 +49,7 @@ impl Handover {
 }
 
 impl ReplicaManager {
-    /// Takes no more records of clients for partitions that others can lead, and waits until those have
-    /// everything.
+    /// Stops accepting writes for partitions with other in-sync replicas, and waits until those have caught up.
     pub async fn resign(&self) -> Leaving {
         self.handover().is_over.get_or_init(|| watch::Sender::new(false));
         let woken = Arc::new(Notify::new());
@@ -72,7 +71,7 @@ impl ReplicaManager {
 }
 
 impl Leaving {
-    /// Waits until others lead.
+    /// Waits until other brokers lead all of the partitions.
     pub async fn is_done(&self) {
         self.all(|partition| !partition.is_leader()).await;
     }

@@ -1,7 +1,7 @@
-//! Asks the controller for ISR changes, as the leaders of this broker propose them.
+//! Sends the ISR changes that local leaders propose to the controller (AlterPartition).
 //!
-//! A proposal is only queued where it arises, in a request or on the metadata's thread; a task of its
-//! own submits what has come together, one command at a time. The new ISR comes with the metadata.
+//! Requests and the metadata thread only queue proposals. A separate task submits them in batches, one command at a
+//! time. The new ISR takes effect when it arrives with the metadata.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 use super::Partition;
 use super::leader::{Answer, Proposal};
 
-/// Partitions in one command: an entry of the metadata log stays below a megabyte.
+/// The maximum number of partitions per command, which keeps a metadata log entry below 1 MB.
 const CHANGES_PER_COMMAND_MAX: usize = 2_000;
 
-/// What leaders propose. At most one entry for each partition that this broker leads.
+/// The queue of proposals, with at most one for each partition that this broker leads.
 #[derive(Debug, Default)]
 pub struct IsrChanges {
     pending: Mutex<Vec<Proposed>>,
@@ -33,13 +33,13 @@ struct Proposed {
 }
 
 impl IsrChanges {
-    /// Has the controller asked soon. Does not wait.
+    /// Queues a proposal without waiting.
     pub(super) fn push(&self, partition: Arc<Partition>, proposal: Proposal) {
         self.pending.lock().push(Proposed { partition, proposal });
         self.pushed.notify_one();
     }
 
-    /// Submits what is proposed until the controller stops.
+    /// Submits queued proposals until the controller stops.
     pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
         loop {
             let proposed = self.take();
@@ -89,7 +89,7 @@ impl Proposed {
     fn change(&self, image: &MetadataImage) -> IsrChange {
         let known = |id| image.brokers.get(id).map_or(-1, |broker| broker.epoch);
         let isr = self.proposal.isr.iter().map(|member| {
-            // Who stays in sync without having fetched from this leader is vouched for by the metadata.
+            // For an ISR member that has not fetched from this leader yet, use the epoch from the metadata.
             let is_known = member.broker_epoch >= 0;
             let broker_epoch = if is_known { member.broker_epoch } else { known(member.broker_id) };
             InSyncReplica { broker_id: member.broker_id, broker_epoch }
@@ -105,7 +105,7 @@ impl Proposed {
     }
 }
 
-/// One answer for each change, in their order; `None` if nobody knows.
+/// Returns one result per change, in order, or `None` if the outcome is unknown.
 fn answers(outcome: Result<Outcome, ControllerError>) -> Option<Vec<Answer>> {
     match outcome {
         Ok(Outcome::AlterPartition(Ok(results))) => {
@@ -127,7 +127,7 @@ fn refused(error: controller::ApiError) -> Answer {
     match error.code {
         ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest => Answer::Refused,
         ErrorCode::NotController => Answer::Lost,
-        // The controller knows a newer state, NEW_LEADER_ELECTED made by this very change.
+        // The controller has a newer state. For NEW_LEADER_ELECTED, this change itself created it.
         _ => Answer::Outdated,
     }
 }

@@ -1,18 +1,18 @@
-//! Why an ISR has changed: the words of the log line that operators look for.
+//! The reasons for ISR changes, as they appear in the log.
 
 use std::fmt;
 
-/// One replica's part in an ISR change.
+/// The reason that one replica joins or leaves the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrReason {
-    /// It has everything that is committed.
+    /// The replica has all committed records.
     CaughtUp { broker_id: i32, end: i64 },
-    /// It did not have everything for `replica.lag.time.max.ms`.
+    /// The replica has not been caught up for `replica.lag.time.max.ms`.
     Lags { broker_id: i32, end: i64, leader_end: i64, since_ms: i64 },
 }
 
 impl IsrReason {
-    /// Without the numbers, in which partitions differ that change for one reason.
+    /// Returns the reason without offsets and times, so that partitions with the same cause can be grouped.
     pub fn cause(&self) -> String {
         match self {
             IsrReason::CaughtUp { broker_id, .. } => format!("broker {broker_id} has caught up"),

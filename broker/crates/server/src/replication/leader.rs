@@ -1,23 +1,23 @@
-//! What the leader of a partition knows of its followers: who is in sync, and what is committed.
+//! The leader's view of its followers: the ISR and the committed offset.
 //!
-//! No I/O and no clock. The partition tells what followers fetched and what the metadata says, and
-//! asks two questions, in this order: [`LeaderState::committed`], which the log is told, and then
-//! [`LeaderState::propose`], with what the log says afterwards.
+//! This module has no I/O and no clock. The partition feeds it follower fetches and metadata. It then calls
+//! [`LeaderState::committed`], applies the result to the log, and calls [`LeaderState::propose`] with the log's new
+//! offsets.
 //!
 //! Invariants:
 //!
-//! - The high watermark waits for everybody who may be in the ISR as the controller knows it: those
-//!   whom the metadata names, and those of a change that was proposed and may have been taken.
-//! - Nobody is proposed who lacks anything before the high watermark or before the start of this
-//!   leader epoch.
-//! - Below `min.insync.replicas` the high watermark stands still (KIP-966): what fewer replicas have
-//!   may be lost with them. So it does while the metadata names replicas that are eligible as leaders:
-//!   whatever this node's own settings say, the controller may have one of them lead.
-//! - A leader that is alone in the ISR fsyncs its log before it asks the controller to clear the ELR. Until then
-//!   the ELR holds the second copy of the committed records.
+//! - The high watermark waits for the maximal ISR: the ISR in the metadata, and the members of a proposal that may have
+//!   been accepted.
+//! - A follower is proposed only if it has all records up to the high watermark and up to the start of this leader
+//!   epoch.
+//! - The high watermark does not advance below `min.insync.replicas` (KIP-966), because records on fewer replicas can
+//!   be lost. Nor does it advance while the ELR is not empty, because the controller may elect an ELR member regardless
+//!   of this node's config.
+//! - A leader that is alone in the ISR fsyncs its log before it requests that the ELR be cleared. Until then the ELR
+//!   holds the second copy of the committed records.
 //!
-//! One rule says who keeps up: a follower that has everything the leader had at its previous fetch.
-//! By it a follower comes in, and is thrown out when it has not been so for `replica.lag.time.max.ms`.
+//! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
+//! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`.
 
 use controller::command::InSyncReplica;
 
@@ -27,68 +27,68 @@ mod view;
 
 pub use view::ReadableReplica;
 
-/// How long the high watermark waits for a follower that is about to join. Without that wait, one
-/// that is a moment behind a busy leader never joins; a frozen one must not stop the partition.
+/// How long the high watermark waits for a follower that is about to join. Without this wait, a follower that trails a
+/// busy leader would never join. It is bounded so that a stalled follower cannot block the partition.
 const JOIN_WAIT_MS: i64 = 1_000;
 
-/// A change that was refused is not proposed again before.
+/// The backoff after a rejected or lost proposal.
 const RETRY_MS: i64 = 500;
 
-/// A partition that this broker leads, in one leader epoch.
+/// The state of a partition that this broker leads, for one leader epoch.
 #[derive(Debug)]
 pub struct LeaderState {
     node_id: i32,
     lag_time_max_ms: i64,
     epoch: i32,
-    /// Where this leader epoch began: followers must have all that was written before.
+    /// The start offset of this leader epoch. Followers must reach it before they can join the ISR.
     epoch_start: i64,
     partition_epoch: i32,
-    /// As the metadata has it, this broker included.
+    /// The ISR in the metadata, including this broker.
     isr: Vec<i32>,
-    /// Some who are not in sync are eligible.
+    /// Whether the ELR or the last known ELR has members.
     has_eligible: bool,
     /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
     is_flushed: bool,
     followers: Vec<Follower>,
     change: Change,
-    /// Why the last change was proposed.
+    /// The reasons for the last proposal.
     asked_because: Vec<IsrReason>,
-    /// No change is proposed before.
+    /// No change is proposed before this time.
     quiet_until_ms: i64,
 }
 
-/// The ISR beside what the metadata says of it.
+/// An ISR change that the metadata does not show yet.
 #[derive(Debug, PartialEq, Eq)]
 enum Change {
     None,
-    /// The controller is asked.
+    /// The proposal is in flight.
     Asked(Vec<InSyncReplica>),
-    /// It may have been taken or not: it is proposed again as it was.
+    /// The proposal may or may not have been accepted, so it is sent again unchanged.
     Unknown(Vec<InSyncReplica>),
-    /// The controller has another state than this broker: the metadata will tell.
+    /// The controller has a newer state, which will arrive with the metadata.
     Outdated(Vec<InSyncReplica>),
 }
 
-/// A follower, as its fetches show it.
+/// A follower's replication progress, as seen in its fetches.
 #[derive(Clone, Debug)]
 struct Follower {
     id: i32,
     /// -1 before its first fetch in this leader epoch.
     broker_epoch: i64,
-    /// It has everything before this offset; -1: nothing is known.
+    /// The follower's log end offset, or -1 if unknown.
     end: i64,
-    /// Where its log begins; -1: nothing is known.
+    /// The follower's log start offset, or -1 if unknown.
     log_start: i64,
     may_join: bool,
     keeps_up: bool,
-    /// When it last had everything that the leader had.
+    /// The last time at which the follower had all of the leader's records.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// The leader's end at that fetch.
+    /// The leader's log end offset at the follower's last fetch.
     leader_end: i64,
 }
 
-/// What the metadata says of the partition.
+/// The partition's state in the metadata.
 #[derive(Clone, Copy, Debug)]
 pub struct Registered<'a> {
     pub leader_epoch: i32,
@@ -99,32 +99,32 @@ pub struct Registered<'a> {
     pub has_elr: bool,
 }
 
-/// A fetch of a follower whose log agrees with the leader's up to `offset`.
+/// A fetch from a follower whose log matches the leader's up to `offset`.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
     pub broker_id: i32,
     pub broker_epoch: i64,
     pub offset: i64,
-    /// Where the follower's log begins.
+    /// The follower's log start offset.
     pub log_start: i64,
-    /// The broker is registered in this epoch and neither fenced nor about to stop.
+    /// Whether the broker is registered with this epoch and is neither fenced nor shutting down.
     pub may_join: bool,
 }
 
-/// Offsets of the leader's log.
+/// The offsets of the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderLog {
     pub end: i64,
     pub high_watermark: i64,
 }
 
-/// What the log is told.
+/// How far the log may advance its high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// No other replica is in sync: what is durable here, and not beyond `limit`, which is
-    /// `i64::MAX` unless a follower is about to join or too few are in sync.
+    /// No other replica is in sync, so locally durable records are committed up to `limit`. The limit is `i64::MAX`
+    /// unless a follower is about to join or the ISR is too small.
     Alone { limit: i64 },
-    /// Every in-sync replica has everything before this offset.
+    /// Every in-sync replica has all records before this offset.
     UpTo(i64),
 }
 
@@ -133,35 +133,35 @@ pub enum Committed {
 pub struct Proposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
-    /// The broker epoch is -1 of this broker, and of members that have not fetched yet.
+    /// The broker epoch is -1 for this broker and for members that have not fetched yet.
     pub isr: Vec<InSyncReplica>,
-    /// The leader has fsynced every committed record and asks the controller to clear the ELR.
+    /// The leader has fsynced every committed record and requests that the ELR be cleared.
     pub flushed: bool,
 }
 
-/// An ISR change that the metadata has told of.
+/// An ISR change that has arrived with the metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChanged {
     pub before: Vec<i32>,
     pub now: Vec<i32>,
-    /// Why this leader asked for it; empty if it did not.
+    /// The reasons that this leader proposed it, or empty if it did not.
     pub reasons: Vec<IsrReason>,
 }
 
-/// What the controller said to a proposal.
+/// The result of an ISR proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The metadata brings the new ISR, or has brought it.
+    /// The new ISR arrives with the metadata, or already has.
     Taken,
-    /// It was not taken, and an earlier attempt neither.
+    /// Neither this attempt nor an earlier one was accepted.
     Refused,
-    /// The controller knows of a newer state of the partition.
+    /// The controller has a newer state of the partition.
     Outdated,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Lost,
 }
 
-/// Why a follower's fetch does not count.
+/// The reason that a follower's fetch is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefused {
     #[error("the broker has no replica of this partition")]
@@ -171,7 +171,7 @@ pub enum FetchRefused {
 }
 
 impl Follower {
-    /// Lag counts from the takeover: nobody is blamed for the time of another leader.
+    /// Lag is measured from the start of this leadership, not from the time under a previous leader.
     fn new(id: i32, now_ms: i64) -> Self {
         Self {
             id,
@@ -207,7 +207,7 @@ impl Follower {
 }
 
 impl LeaderState {
-    /// Takes the partition over; `log_end` is where the leader epoch begins.
+    /// Creates the state for a new leader epoch that starts at `log_end`.
     pub fn new(
         node_id: i32,
         lag_time_max_ms: i64,
@@ -233,7 +233,7 @@ impl LeaderState {
         leader
     }
 
-    /// Takes over what the metadata says, within the same leader epoch.
+    /// Applies new metadata within the same leader epoch. Returns the ISR change, if any.
     pub fn registered(&mut self, registered: Registered<'_>, now_ms: i64) -> Option<IsrChanged> {
         if registered.partition_epoch <= self.partition_epoch {
             return None;
@@ -241,7 +241,7 @@ impl LeaderState {
         debug_assert_eq!(registered.leader_epoch, self.epoch, "a new epoch needs a new state");
         debug_assert!(registered.isr.contains(&self.node_id), "the leader must be in the ISR");
         let before = std::mem::take(&mut self.isr);
-        // Whatever was proposed was taken with this, or never will be: its partition epoch is old.
+        // A pending proposal was either applied by this update or is now stale because of its partition epoch.
         self.change = Change::None;
         self.partition_epoch = registered.partition_epoch;
         self.isr = registered.isr.to_vec();
@@ -252,7 +252,7 @@ impl LeaderState {
         let followers = others.map(|id| {
             let follower = known.iter().find(|follower| follower.id == *id);
             let mut follower = follower.cloned().unwrap_or_else(|| Follower::new(*id, now_ms));
-            // Who has just left may be dead: only its next fetch says that it comes back.
+            // A follower that has just left the ISR may be dead. It becomes eligible again with its next fetch.
             follower.may_join &= self.isr.contains(id) || !before.contains(id);
             follower
         });
@@ -267,13 +267,16 @@ impl LeaderState {
         self.epoch_start = self.epoch_start.min(log_end);
     }
 
-    /// Whether what earlier leaders wrote may not be committed yet, as far as this one knows: until
-    /// then it cannot say what the latest offset is (KIP-207).
+    /// Returns whether records from earlier epochs may still be uncommitted. Until they are committed, this leader
+    /// cannot report the latest offset (KIP-207).
     pub fn is_behind_epoch(&self, high_watermark: i64) -> bool {
         high_watermark < self.epoch_start
     }
 
-    /// A follower has fetched, and its log agrees with ours.
+    /// Records a fetch from a follower whose log matches the leader's.
+    ///
+    /// # Errors
+    /// The broker is not a replica, or its epoch is stale.
     pub fn fetched(
         &mut self,
         fetch: FollowerFetch,
@@ -287,14 +290,14 @@ impl LeaderState {
             return Err(FetchRefused::OldBrokerEpoch);
         }
         if fetch.broker_epoch > follower.broker_epoch {
-            // It was started anew: what it had before it may have lost.
+            // The follower has restarted and may have lost records.
             follower.leader_end = i64::MAX;
         }
         follower.fetched(fetch, log_end, now_ms);
         Ok(())
     }
 
-    /// What the log is to be told now.
+    /// Returns how far the log may advance its high watermark.
     pub fn committed(&self, log: LeaderLog, min_isr: usize, now_ms: i64) -> Committed {
         let is_alone = self.isr.len() <= 1;
         if self.has_eligible || self.isr.len() < self.effective(min_isr) {
@@ -312,8 +315,8 @@ impl LeaderState {
         Committed::UpTo(limit.unwrap_or(log.end).min(log.end))
     }
 
-    /// An ISR change that the controller should be asked for now. `log` is read after the log was
-    /// told what is committed: until the answer the high watermark does not pass the newcomers.
+    /// Returns an ISR change to send to the controller, if one is due. `log` must be read after the result of
+    /// [`LeaderState::committed`] was applied, so that the high watermark cannot pass a joining follower.
     pub fn propose(&mut self, log: LeaderLog, now_ms: i64) -> Option<Proposal> {
         if now_ms < self.quiet_until_ms {
             return None;
@@ -373,7 +376,7 @@ impl LeaderState {
         self.is_flushed = true;
     }
 
-    /// What the controller said to the proposal of `partition_epoch`, which no other leader epoch has.
+    /// Handles the result of the proposal for `partition_epoch`, which is unique across leader epochs.
     pub fn answered(&mut self, partition_epoch: i32, answer: Answer, now_ms: i64) {
         if partition_epoch != self.partition_epoch {
             return;
@@ -389,12 +392,12 @@ impl LeaderState {
         }
     }
 
-    /// A topic cannot ask for more in-sync replicas than it has, as in Kafka.
+    /// Caps `min.insync.replicas` at the number of replicas, as in Kafka.
     fn effective(&self, min_isr: usize) -> usize {
         min_isr.min(self.followers.len() + 1)
     }
 
-    /// Whether the controller may count this follower in, as far as this broker knows.
+    /// Returns whether a follower is in the maximal ISR: the current one or a pending proposal.
     fn may_be_in_sync(&self, id: i32) -> bool {
         let proposed = match &self.change {
             Change::None => &[][..],

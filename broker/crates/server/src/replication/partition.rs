@@ -1,7 +1,7 @@
-//! One replica on this broker.
+//! One local replica of a partition.
 //!
-//! What a leader of several replicas does beside is in `partition/followers.rs`; a partition that has
-//! one replica never gets there.
+//! The leader's handling of followers is in `partition/followers.rs`. A partition with a single replica does not use
+//! it.
 
 mod followers;
 mod suspension;
@@ -33,7 +33,7 @@ use crate::metrics::TopicCounters;
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
 const HUNG_CALLS_MAX: usize = 64;
 
-/// What all replicas of this broker share.
+/// The state shared by all replicas of this broker.
 #[derive(Debug)]
 pub struct Shared {
     pub node_id: i32,
@@ -45,7 +45,7 @@ pub struct Shared {
     pub isr_counters: IsrCounters,
 }
 
-/// How often the ISR of a partition that is led here has shrunk and grown.
+/// ISR change counters for the partitions that this broker leads.
 #[derive(Debug, Default)]
 pub struct IsrCounters {
     pub shrinks: AtomicU64,
@@ -61,42 +61,42 @@ impl IsrCounters {
     }
 }
 
-/// A partition that has a replica here.
+/// A partition with a replica on this broker.
 #[derive(Debug)]
 pub struct Partition {
     topic_partition: TopicPartition,
     topic_id: Uuid,
     shared: Arc<Shared>,
-    /// Absent when its directory is offline or missing.
+    /// `None` if its log directory is offline or missing.
     log: Option<Arc<Log>>,
     /// Leader and leader epoch, see [`Leadership::pack`].
     leadership: AtomicU64,
-    /// Replicas and in-sync replicas, as far as admission needs them.
+    /// The replica and ISR counts that are needed to admit writes.
     replication: ArcSwap<Replication>,
-    /// While this broker leads and there are other replicas. Taken before any lock of the log.
+    /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
     followers: IoMutex<Option<LeaderState>>,
-    /// Up to where the leader that this broker follows said that records are committed.
+    /// The last high watermark received from the leader.
     leader_high_watermark: AtomicI64,
     /// See [`Partition::is_suspended`].
     is_suspended: AtomicBool,
     waiters: Waiters,
-    /// The counters of the topic, which all its partitions share.
+    /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
 }
 
-/// Who leads a partition, and in which epoch.
+/// A partition's leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// -1: nobody.
+    /// -1 if there is no leader.
     pub leader: i32,
     pub epoch: i32,
 }
 
-/// What a consumer gets of a partition.
+/// The records and offsets that a fetch reads from a partition.
 #[derive(Debug, Default)]
 pub struct PartitionData {
     pub slices: Slices,
-    /// What of it `read_committed` is to skip.
+    /// The aborted transactions that a `read_committed` consumer must skip.
     pub aborted: Vec<AbortedTxn>,
     pub high_watermark: i64,
     /// Never beyond the high watermark.
@@ -104,7 +104,7 @@ pub struct PartitionData {
 }
 
 impl PartitionData {
-    /// What is said of a log beside its records.
+    /// Returns the log's offsets without any records.
     pub fn without_records(log: &Log) -> Self {
         let high_watermark = log.high_watermark();
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
@@ -112,18 +112,17 @@ impl PartitionData {
     }
 }
 
-/// What the metadata says of the replicas.
+/// A summary of a partition's replicas and ISR in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// How many there are, without those that a reassignment is adding: the partition goes on with the
-    /// others until they are in sync.
+    /// The number of replicas, excluding those that a reassignment is adding. They do not count until they are in sync.
     pub replicas: usize,
-    /// Another broker has a replica, or begins one: from then on it may take over at any moment.
+    /// Whether another broker has or is adding a replica, and so could become the leader at any time.
     has_others: bool,
-    /// Some who are not in sync are eligible as leaders: nothing may be committed without them.
+    /// Whether the ELR has members, which blocks commits.
     has_eligible: bool,
     pub in_sync: usize,
-    /// The replica of this broker is one of those in sync.
+    /// Whether this broker's replica is in the ISR.
     pub is_in_sync_here: bool,
 }
 
@@ -149,7 +148,7 @@ impl Replication {
     }
 }
 
-/// Why a partition cannot be used for what was asked.
+/// The reason that a partition cannot serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotUsable {
     #[error("this broker is not the leader")]
@@ -178,6 +177,7 @@ impl Leadership {
 }
 
 impl Partition {
+    /// Creates the replica and makes its log a leader or a follower, according to `registration`.
     pub fn new(
         topic_partition: TopicPartition,
         topic_id: Uuid,
@@ -215,28 +215,32 @@ impl Partition {
         partition
     }
 
+    /// Returns the topic name and partition index.
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }
 
+    /// Returns the topic id.
     pub fn topic_id(&self) -> Uuid {
         self.topic_id
     }
 
+    /// Returns the current leader and leader epoch.
     pub fn leadership(&self) -> Leadership {
         Leadership::unpack(self.leadership.load(Ordering::Acquire))
     }
 
+    /// Returns the current replica and ISR counts.
     pub fn replication(&self) -> Replication {
         **self.replication.load()
     }
 
-    /// The log, whoever leads.
+    /// Returns the log, regardless of the replica's role.
     pub fn log(&self) -> Option<&Arc<Log>> {
         self.log.as_ref()
     }
 
-    /// The log directory is offline or missing.
+    /// Returns whether the log directory is offline or missing.
     pub fn is_offline(&self) -> bool {
         self.log.as_ref().is_none_or(|log| log.dir().is_offline())
     }
@@ -253,23 +257,24 @@ impl Partition {
             && (self.has_heirs() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
     }
 
+    /// Returns whether this broker is the leader.
     pub fn is_leader(&self) -> bool {
         self.leadership().leader == self.shared.node_id
     }
 
-    /// Committed records that a follower has not got yet, as its leader said last. `None`: it leads.
+    /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
     pub fn lag(&self) -> Option<i64> {
         let log = self.log().filter(|_| !self.is_leader())?;
         let committed = self.leader_high_watermark.load(Ordering::Relaxed);
         Some((committed - log.log_end_offset()).max(0))
     }
 
-    /// Notes what the leader says, for [`Self::lag`].
+    /// Records the leader's high watermark, for [`Self::lag`].
     pub(super) fn note_leader_high_watermark(&self, high_watermark: i64) {
         self.leader_high_watermark.store(high_watermark, Ordering::Relaxed);
     }
 
-    /// Takes over what the metadata says. Returns how the ISR has changed if this broker leads on.
+    /// Applies new metadata. Returns the ISR change if this broker remains the leader.
     pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
         let (before, leadership) = (self.leadership(), Leadership::of(registration));
         debug_assert!(
@@ -292,8 +297,8 @@ impl Partition {
         isr_changed
     }
 
-    /// Tells the log whether a replica may still lack what this one has. On followers too: each may lead one
-    /// day, and feed those that come back.
+    /// Informs the log whether all replicas are in sync. Followers need this too, because any of them may become the
+    /// leader and have to serve returning replicas.
     fn note_replicas(&self, registration: &PartitionRegistration) {
         if let Some(log) = &self.log {
             let is_in_sync = |id| registration.isr.contains(id);
@@ -301,7 +306,7 @@ impl Partition {
         }
     }
 
-    /// Tells the log who leads: before anybody else hears of it, so that it refuses what comes too late.
+    /// Sets the log's role. This happens before the change is published, so that the log rejects late appends.
     fn take_role(&self, registration: &PartitionRegistration) {
         let Some(log) = &self.log else { return };
         let epoch = registration.leader_epoch;
@@ -314,14 +319,17 @@ impl Partition {
         }
     }
 
-    /// Settings that changed.
+    /// Applies a changed log config.
     pub fn update_config(&self, config: LogConfig) {
         if let Some(log) = &self.log {
             log.update_config(config);
         }
     }
 
-    /// The log, if this broker leads in the epoch that the request knows of; -1 asks for none.
+    /// Returns the log if this broker leads in the request's epoch. An epoch of -1 skips the epoch check.
+    ///
+    /// # Errors
+    /// This broker is not the leader or is suspended, the epoch differs, or the log is offline.
     pub fn leader_log(
         &self,
         current_leader_epoch: i32,
@@ -331,6 +339,9 @@ impl Partition {
     }
 
     /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended.
+    ///
+    /// # Errors
+    /// This broker is not the leader, the epoch differs, or the log is offline.
     pub fn log_for_follower(
         &self,
         current_leader_epoch: i32,
@@ -342,8 +353,11 @@ impl Partition {
         Ok((log.ok_or(NotUsable::Offline)?, leadership))
     }
 
-    /// The log for consumers: of the leader, or of a follower that is in sync (KIP-392). One that is
-    /// not would keep them waiting for what the others have long had.
+    /// Returns the log for a consumer, on the leader or an in-sync follower (KIP-392). A lagging follower would delay
+    /// it.
+    ///
+    /// # Errors
+    /// The replica is out of sync or suspended, the epoch differs, or the log is offline.
     pub fn consumer_log(
         &self,
         current_leader_epoch: i32,
@@ -365,14 +379,19 @@ impl Partition {
         }
     }
 
-    /// The log of this broker's replica, in sync or not: for those who compare replicas.
+    /// Returns the log whether or not the replica is in sync, for tools that compare replicas.
+    ///
+    /// # Errors
+    /// The epoch differs, or the log is offline or hung.
     pub fn any_log(&self, current_leader_epoch: i32) -> Result<(&Arc<Log>, Leadership), NotUsable> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         Ok((log.ok_or(NotUsable::Offline)?, leadership))
     }
 
-    /// The log, whoever leads, if this broker and the request know of the same leader epoch; -1 asks
-    /// for none. None if the log is offline.
+    /// Returns the log in any role, or `None` if it is offline. An epoch of -1 skips the epoch check.
+    ///
+    /// # Errors
+    /// The epoch differs, or the log directory is hung.
     pub fn replica_log(
         &self,
         current_leader_epoch: i32,
@@ -390,13 +409,13 @@ impl Partition {
         Ok((self.log.as_ref(), leadership))
     }
 
-    /// Whether other brokers have replicas too, or begin them.
+    /// Returns whether other brokers have or are adding replicas.
     pub fn has_followers(&self) -> bool {
         self.replication().has_others
     }
 
-    /// What an append of a coordinator waits for: without followers, and where no stable storage is
-    /// promised, for nothing more than the log.
+    /// Returns the acks level for a coordinator's append. Without followers or a durability guarantee, the local write
+    /// is enough.
     pub fn acks_of_coordinators(&self, durability: Durability) -> RequiredAcks {
         if durability == Durability::PowerLoss || self.has_followers() {
             RequiredAcks::All
@@ -405,23 +424,25 @@ impl Partition {
         }
     }
 
-    /// Whether another broker could lead.
+    /// Returns whether another in-sync replica could become the leader.
     pub fn has_heirs(&self) -> bool {
         self.replication().in_sync > 1
     }
 
-    /// Whether every in-sync replica has all of the log.
+    /// Returns whether every in-sync replica has the whole log.
     pub fn is_committed(&self) -> bool {
         self.log.as_ref().is_none_or(|log| log.high_watermark() >= log.log_end_offset())
     }
 
-    /// Whether the in-sync replicas are enough for `acks=all`. A topic cannot ask for more of
-    /// them than it has replicas, as in Kafka.
+    /// Returns whether the ISR is large enough for `acks=all`. As in Kafka, the minimum is capped at the replica count.
     pub fn has_enough_in_sync(&self, min_insync_replicas: i32) -> bool {
         self.replication().is_enough(min_insync_replicas)
     }
 
-    /// Appends a batch to `log`, which is this partition's, and wakes who waits for data.
+    /// Appends a batch to this partition's `log` and wakes delayed fetches.
+    ///
+    /// # Errors
+    /// The log rejected the batch or failed to write it.
     pub fn append<'a>(
         &self,
         log: &Arc<Log>,
@@ -436,7 +457,10 @@ impl Partition {
         Ok(appended)
     }
 
-    /// The same for what a coordinator of this broker writes, which also has room on a full disk.
+    /// Like [`Partition::append`], but for a local coordinator, which may use the reserved space of a full disk.
+    ///
+    /// # Errors
+    /// The log rejected the batch or failed to write it.
     pub fn append_as_coordinator(
         &self,
         log: &Arc<Log>,
@@ -451,6 +475,9 @@ impl Partition {
     }
 
     /// Appends the marker that ends a producer's transaction in this partition.
+    ///
+    /// # Errors
+    /// The log rejected the marker or failed to write it.
     pub fn end_transaction(
         &self,
         log: &Arc<Log>,
@@ -464,13 +491,15 @@ impl Partition {
         Ok(appended)
     }
 
-    /// The end of what consumers may read.
+    /// Returns the offset up to which consumers may read.
     pub fn high_watermark(log: &Log) -> i64 {
         log.high_watermark()
     }
 
-    /// Reads what a consumer may see from `offset` on. Without `read_committed` no transaction is
-    /// looked at.
+    /// Reads records for a consumer from `offset`. Transactions are considered only with `read_committed`.
+    ///
+    /// # Errors
+    /// The offset is out of range, or the read failed.
     pub fn read(
         log: &Log,
         offset: i64,
@@ -490,7 +519,10 @@ impl Partition {
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
     }
 
-    /// Reads what a follower lacks: up to the log's end.
+    /// Reads records for a follower, up to the log end offset.
+    ///
+    /// # Errors
+    /// The offset is out of range, or the read failed.
     pub fn read_as_follower(
         log: &Log,
         offset: i64,
@@ -503,17 +535,17 @@ impl Partition {
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
     }
 
-    /// The counters of the topic.
+    /// Returns the topic's counters.
     pub fn counters(&self) -> &TopicCounters {
         &self.counters
     }
 
-    /// Has `waiter` woken when there is more to read or the leadership changes.
+    /// Registers `waiter` to be woken when there is more to read or the leader changes.
     pub fn register(&self, waiter: &Arc<Notify>) {
         self.waiters.register(waiter);
     }
 
-    /// Wakes who waits: the partition is going away.
+    /// Wakes all delayed requests, for example because the partition is being removed.
     pub fn wake_waiters(&self) {
         self.waiters.wake_all();
     }
@@ -553,7 +585,7 @@ mod tests {
         assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
     }
 
-    /// The controller may have it lead, whatever is enough for this node.
+    /// The controller may elect the ELR member, regardless of this node's `min.insync.replicas`.
     #[test]
     fn nothing_is_committed_without_an_eligible_replica() {
         let registration = PartitionRegistration {
@@ -565,8 +597,8 @@ mod tests {
         assert!(!Replication::of(&registration, 0).is_enough(1));
     }
 
-    /// The newcomer may be in sync, and lead, before this broker hears of it. So may the only replica that
-    /// is left when this one goes.
+    /// An adding replica can join the ISR and become the leader before this broker learns of it. So can the last
+    /// remaining replica when this one is removed.
     #[test]
     fn a_replica_that_is_being_moved_has_others_from_the_first_moment_to_the_last() {
         let has_others = |replicas: &[i32], adding: &[i32]| {

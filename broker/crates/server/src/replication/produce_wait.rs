@@ -1,11 +1,9 @@
-//! A produce with `acks=all` that waits until all its records are committed.
+//! A delayed produce: an `acks=all` request that waits until all its records are committed.
 //!
-//! The log calls back once for each batch, when a sync or another replica was what it took; the last
-//! call wakes the request.
+//! The log calls back once per batch, after the fsync or the replication. The last callback wakes the request.
 //!
-//! A request's `timeout_ms` limits how long it waits for followers, as in Kafka, where the local write is over
-//! before that time begins. Our own disk is not subject to it: what was written stays, so a client that is told
-//! of a timeout would write its records a second time.
+//! The request's `timeout_ms` limits only the wait for followers, as in Kafka, where it starts after the local write.
+//! It does not apply to the local disk: the records stay in the log, so a timeout would make the client duplicate them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,11 +19,11 @@ use tokio::time::{Instant, timeout_at};
 use super::Partition;
 use crate::error_mapping::ToErrorCode;
 
-/// Batches of one request that are not committed yet.
+/// The batches of one request that are not committed yet.
 #[derive(Debug, Default)]
 pub struct ProduceWait {
     shared: Arc<Shared>,
-    /// Batches of partitions that have no other replica.
+    /// The number of batches for partitions without other replicas.
     lone: usize,
     followed: Vec<Followed>,
 }
@@ -33,7 +31,7 @@ pub struct ProduceWait {
 #[derive(Debug, Default)]
 struct Shared {
     lone_finished: AtomicUsize,
-    /// The numbers of batches that followers have too, or that failed.
+    /// The indexes of the replicated batches that have been committed or have failed.
     followed_finished: Mutex<Vec<usize>>,
     wake: Notify,
     failed: Mutex<Vec<(usize, NotCommitted)>>,
@@ -47,24 +45,24 @@ struct Followed {
     min_insync_replicas: i32,
 }
 
-/// Why `acks=all` cannot be answered well. The batch is in the log.
+/// The reason that an `acks=all` write failed. The batch is in the log nevertheless.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotCommitted {
     #[error(transparent)]
     NotDurable(#[from] NotDurable),
     #[error("timed out waiting for the in-sync replicas")]
     TimedOut,
-    /// Followers have left the ISR meanwhile.
+    /// Followers have left the ISR since the append.
     #[error("the records were written to fewer in-sync replicas than required")]
     TooFewInSync,
-    /// Who would have told has panicked: a defect.
+    /// The callback was dropped by a panic, which is a bug.
     #[error("it is unknown whether the records were committed")]
     Unanswered,
 }
 
 impl ProduceWait {
-    /// Waits for everything before `end` in `log`, appended in `leader_epoch`; `number` names the
-    /// batch in the outcome.
+    /// Adds a wait for the records before `end` in `log`, appended in `leader_epoch`. `number` identifies the batch in
+    /// the result.
     pub fn add(&mut self, log: &Arc<Log>, end: i64, leader_epoch: i32, number: usize) {
         self.lone += 1;
         let done = self.callback(number, |shared| {
@@ -73,7 +71,7 @@ impl ProduceWait {
         log.when_committed(end, leader_epoch, Box::new(done));
     }
 
-    /// The same for a partition with other replicas.
+    /// Like [`DelayedProduce::add`], for a partition with other replicas.
     pub fn add_followed(
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
@@ -88,7 +86,7 @@ impl ProduceWait {
         log.when_committed(end, leader_epoch, Box::new(done));
     }
 
-    /// Who is told what has become of a batch, and counts it as finished then.
+    /// Returns the callback that records a batch's result and marks it as finished.
     fn callback<F: FnOnce(&Shared) + Send>(
         &self,
         number: usize,
@@ -109,8 +107,8 @@ impl ProduceWait {
         })
     }
 
-    /// Waits until each batch is committed or will not become so, for followers no longer than
-    /// `followers_max`: the numbers of those that are not committed, and why.
+    /// Waits until every batch is committed or has failed, for followers at most `timeout`. Returns the index and error
+    /// of each failed batch.
     pub async fn failed(self, followers_max: Duration) -> Vec<(usize, NotCommitted)> {
         if !self.followed.is_empty() {
             self.await_followers(followers_max).await;
@@ -128,7 +126,7 @@ impl ProduceWait {
                 break;
             }
         }
-        // A permit that was for the others must not be lost.
+        // Restore a permit that may have been meant for the unreplicated batches.
         self.shared.wake.notify_one();
         let finished = self.shared.followed_finished.lock().clone();
         let mut failed = self.shared.failed.lock();

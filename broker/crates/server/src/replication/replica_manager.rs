@@ -1,8 +1,8 @@
 //! All replicas of this broker.
 //!
-//! The map follows the metadata: the metadata publisher hands every delta to
-//! [`ReplicaManager::apply`] before it answers the command that caused it, so that a topic can be
-//! used as soon as its creation is answered. Readers take a snapshot without a lock.
+//! The replica map follows the metadata. The publisher passes every delta to [`ReplicaManager::apply`] before it
+//! completes the command that caused it, so a topic is usable as soon as its creation is acknowledged. Readers take a
+//! lock-free snapshot.
 
 mod moved;
 
@@ -34,98 +34,100 @@ use super::throttle::Throttles;
 use super::waiters::Waiters;
 use crate::metrics::TopicCounters;
 
-/// Brokers hear of a change within this time, at different moments.
+/// The time within which all brokers learn of a metadata change.
 const UNSETTLED_MS: i64 = 2_000;
 
-/// How long followers may wait meanwhile.
+/// The maximum wait of follower fetches during that time.
 const UNSETTLED_WAIT: Duration = Duration::from_millis(20);
 
-/// How often leaders look whether a follower lags.
+/// How often leaders check for lagging followers.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Gives the settings of a topic's logs.
+/// Returns the log config of a topic.
 pub type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
 
 /// The replicas of one broker.
 pub struct ReplicaManager {
     shared: Arc<Shared>,
     logs: Arc<LogManager>,
-    /// A log directory was missing or new at the start.
+    /// Whether a log directory was missing or new at startup.
     may_miss_logs: bool,
     assignments: DirectoryAssignments,
     log_reporter: LogReporter,
     topics: ArcSwap<Topics>,
-    /// Rises when any partition here is created, deleted or gets another log.
+    /// Incremented when a local partition is created or deleted, or gets a new log.
     generation: AtomicU64,
     fetchers: ReplicaFetchers,
     throttles: Throttles,
-    /// Followers that wait for records: they are answered when there may be new partitions to fetch.
+    /// Delayed follower fetches. They complete early when there may be new partitions to fetch.
     followers: Waiters,
-    /// When that was last so, by the monotonic clock.
+    /// The monotonic time of the last partition change.
     changed_ms: AtomicI64,
     handover: Handover,
 }
 
-/// A snapshot of all topics with replicas here.
+/// A snapshot of all topics with local replicas.
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
     by_name: HashMap<Arc<str>, Arc<TopicReplicas>>,
     by_id: HashMap<Uuid, Arc<TopicReplicas>>,
 }
 
-/// The replicas of one topic, by partition number.
+/// The local replicas of one topic, by partition index.
 #[derive(Clone, Debug)]
 pub struct TopicReplicas {
     pub name: Arc<str>,
     pub id: Uuid,
-    /// They go with the topic.
+    /// The topic's counters, which are dropped with it.
     pub counters: Arc<TopicCounters>,
     partitions: Vec<Option<Arc<Partition>>>,
 }
 
-/// Where the log of a partition is looked for.
+/// The information needed to choose the log directory of a replica.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    /// The partition was there before this start.
+    /// Whether the partition existed before this startup.
     is_start: bool,
-    /// Where it belongs if the metadata does not know.
+    /// The placement to use if the metadata assigns no directory.
     unassigned: Placement,
     /// The directory that the previous image assigned to the replica.
     previous: Option<Uuid>,
 }
 
-/// Partitions whose directory is not here, by its id.
+/// Partitions whose log directory is unavailable, by directory id.
 type Missing = BTreeMap<Uuid, Vec<TopicPartition>>;
 
-/// What has become of this broker's partitions with a delta.
+/// The effects of a metadata delta on the local partitions.
 #[derive(Debug, Default)]
 struct Changes {
     missing: Missing,
     here: Vec<Arc<Partition>>,
     isr: Vec<(Arc<Partition>, IsrChanged)>,
-    /// Their replicas here were moved to other brokers.
+    /// Partitions whose local replica was reassigned to other brokers.
     left: Vec<Arc<Partition>>,
 }
 
-/// What is known of a partition that was asked for.
+/// The result of looking up a local partition.
 #[derive(Debug)]
 pub enum Lookup<'a> {
     Here(&'a Arc<Partition>),
-    /// The topic exists, but this partition has no replica here or does not exist.
+    /// The topic exists, but this partition has no local replica or does not exist.
     NotHere,
     UnknownTopic,
 }
 
 impl Topics {
+    /// Looks up a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicReplicas>> {
         self.by_name.get(name)
     }
 
+    /// Looks up a topic by id.
     pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicReplicas>> {
         self.by_id.get(id)
     }
 
-    /// A partition by the name of its topic.
+    /// Looks up a partition by topic name.
     pub fn partition(&self, topic: &str, partition: i32) -> Lookup<'_> {
         match self.by_name(topic) {
             None => Lookup::UnknownTopic,
@@ -133,18 +135,18 @@ impl Topics {
         }
     }
 
-    /// Whether a partition has its replica here in a log directory that is offline or missing.
+    /// Returns whether a partition's local replica is in an offline or missing log directory.
     pub fn is_offline(&self, topic: &Uuid, partition: i32) -> bool {
         let found = self.by_id(topic).and_then(|topic| topic.partition(partition));
         found.is_some_and(|partition| partition.is_offline())
     }
 
-    /// All topics, in no particular order.
+    /// Returns all topics, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicReplicas>> {
         self.by_name.values()
     }
 
-    /// All partitions, in no particular order.
+    /// Returns all partitions, in no particular order.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.by_name.values().flat_map(|topic| topic.partitions.iter().flatten())
     }
@@ -170,11 +172,12 @@ impl TopicReplicas {
         Self { name, id, counters: Arc::default(), partitions: Vec::new() }
     }
 
+    /// Returns the local replica of a partition, if there is one.
     pub fn partition(&self, partition: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(usize::try_from(partition).ok()?)?.as_ref()
     }
 
-    /// Takes a partition out that has no replica here any more. Who waits for it is answered.
+    /// Removes a partition that no longer has a local replica, and completes its delayed requests.
     fn take_left(&mut self, index: usize, now: &PartitionRegistration) -> Option<Arc<Partition>> {
         let partition = self.partitions.get_mut(index)?.take()?;
         let _isr_is_not_ours = partition.update(now);
@@ -184,8 +187,8 @@ impl TopicReplicas {
 }
 
 impl ReplicaManager {
-    /// `may_miss_logs`: a partition that was there before this start and has no log now may have
-    /// lain in a directory that is missing.
+    /// Creates an empty manager. `may_miss_logs` means that an existing partition without a log may have been in a
+    /// directory that is now missing.
     pub fn new(shared: Shared, logs: Arc<LogManager>, may_miss_logs: bool) -> Self {
         Self {
             shared: Arc::new(shared),
@@ -203,12 +206,12 @@ impl ReplicaManager {
         }
     }
 
-    /// The logs behind the partitions.
+    /// Returns the log manager.
     pub fn logs(&self) -> &Arc<LogManager> {
         &self.logs
     }
 
-    /// What the controller has to be told of the directories.
+    /// Returns the queue of directory assignments for the controller.
     pub fn assignments(&self) -> &DirectoryAssignments {
         &self.assignments
     }
@@ -218,38 +221,38 @@ impl ReplicaManager {
         &self.log_reporter
     }
 
-    /// What leaders of this broker ask the controller for.
+    /// Returns the queue of ISR proposals for the controller.
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.shared.isr_changes
     }
 
-    /// Whether others are taking over what this broker leads.
+    /// Returns the state of the leadership transfer at shutdown.
     pub fn handover(&self) -> &Handover {
         &self.handover
     }
 
-    /// How often ISRs have changed.
+    /// Returns the ISR change counters.
     pub fn isr_counters(&self) -> &IsrCounters {
         &self.shared.isr_counters
     }
 
-    /// What this broker follows.
+    /// Returns the replica fetchers.
     pub fn fetchers(&self) -> &ReplicaFetchers {
         &self.fetchers
     }
 
-    /// How fast replicas that are not in sync are served, and fetch.
+    /// Returns the leader and follower replication quotas.
     pub fn throttles(&self) -> &Throttles {
         &self.throttles
     }
 
-    /// Takes over `num.replica.fetchers`.
+    /// Applies `num.replica.fetchers`.
     pub fn set_fetchers(&self, count: u64) {
         self.fetchers.set_lanes(count);
         self.topics().partitions().for_each(|partition| self.follow(partition));
     }
 
-    /// Whether the partition is still one of this broker's.
+    /// Returns whether `partition` is still a current local replica.
     pub fn has(&self, partition: &Arc<Partition>) -> bool {
         let topics = self.topics();
         let topic = topics.by_id(&partition.topic_id());
@@ -257,16 +260,15 @@ impl ReplicaManager {
         known.is_some_and(|known| Arc::ptr_eq(known, partition))
     }
 
-    /// Has a follower's fetch woken when partitions change, and says how long it may wait: while
-    /// others may hear of the same change, only for a moment, so that new partitions are not kept
-    /// waiting by a fetch that does not name them.
+    /// Registers a follower's fetch to be woken when partitions change, and returns how long it may wait. Shortly after
+    /// a change the wait is brief, so that a fetch that lacks a new partition does not delay its replication.
     pub fn register_follower(&self, waiter: &Arc<Notify>, max_wait: Duration) -> Duration {
         self.followers.register(waiter);
         let since_ms = self.shared.clock.monotonic_ms() - self.changed_ms.load(Ordering::Acquire);
         if since_ms < UNSETTLED_MS { max_wait.min(UNSETTLED_WAIT) } else { max_wait }
     }
 
-    /// Looks after the followers of all partitions that are led here, until the process ends.
+    /// Periodically checks the ISR of all partitions that this broker leads, until the process ends.
     pub async fn watch_followers(&self) {
         loop {
             tokio::time::sleep(WATCH_INTERVAL).await;
@@ -278,17 +280,17 @@ impl ReplicaManager {
         }
     }
 
-    /// A snapshot of all topics. Keep it for one request at most.
+    /// Returns a snapshot of all topics. Keep it for at most one request.
     pub fn topics(&self) -> Guard<Arc<Topics>> {
         self.topics.load()
     }
 
-    /// Changes whenever a partition that was looked up before may be another one now.
+    /// Returns a counter that changes whenever earlier partition lookups may be stale.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// One partition of this broker, by name.
+    /// Returns a local partition by topic name.
     pub fn partition(&self, topic: &str, partition: i32) -> Option<Arc<Partition>> {
         match self.topics().partition(topic, partition) {
             Lookup::Here(partition) => Some(partition.clone()),
@@ -296,7 +298,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Makes this broker's replicas what the image says. Runs on the metadata publisher's thread.
+    /// Updates the local replicas to match the image. Runs on the metadata publisher's thread.
     pub fn apply(
         &self,
         delta: &MetadataDelta,
@@ -304,7 +306,7 @@ impl ReplicaManager {
         log_config: &TopicLogConfig<'_>,
         now_ms: i64,
     ) {
-        // Only what the metadata knew before this start can have been lost.
+        // Only partitions that existed before this startup can have lost their logs.
         let is_start = delta.previous.last_applied.index == 0;
         if is_start {
             attempt("deleting the logs of deleted topics", || {
@@ -319,7 +321,7 @@ impl ReplicaManager {
         for id in delta.topics_deleted.keys() {
             gone.extend(topics.remove(id));
         }
-        // Deleted before anything is created: the names may be the same.
+        // Delete before creating, because a new topic may reuse a name.
         for topic in &gone {
             let what = format_args!("the deletion of {}", topic.name);
             attempt(what, || {
@@ -349,7 +351,7 @@ impl ReplicaManager {
         }
         report_missing(&changes.missing);
         self.topics.store(Arc::new(topics));
-        // Only now: a fetcher forgets what it does not find here.
+        // This must follow the store above, because a fetcher drops partitions that it cannot find in the snapshot.
         changes.here.iter().for_each(|partition| self.follow(partition));
         self.log_reporter.note_changed(&changes.here);
         let images = Images { before: &delta.previous, now: image };
@@ -362,13 +364,13 @@ impl ReplicaManager {
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.changed_ms.store(self.shared.clock.monotonic_ms(), Ordering::Release);
         self.followers.wake_all();
-        // Fetches that wait on a deleted partition answer at once.
+        // Complete the delayed fetches of deleted partitions immediately.
         for partition in gone.iter().flat_map(|topic| topic.partitions.iter().flatten()) {
             partition.wake_waiters();
         }
     }
 
-    /// Gives the logs of a topic new settings.
+    /// Applies a new config to the logs of a topic.
     pub fn update_config(&self, topic: &str, config: &LogConfig) {
         let topics = self.topics();
         let Some(topic) = topics.by_name(topic) else { return };
@@ -459,7 +461,7 @@ impl ReplicaManager {
         *slot = Some(partition);
     }
 
-    /// Has the partition fetched from its leader, if that is another broker.
+    /// Starts fetching the partition if another broker leads it.
     fn follow(&self, partition: &Arc<Partition>) {
         let leader = partition.leadership().leader;
         if leader >= 0 && leader != self.shared.node_id && partition.log().is_some() {
@@ -467,20 +469,19 @@ impl ReplicaManager {
         }
     }
 
-    /// Lets go of a replica that was moved to other brokers.
+    /// Removes a replica that was reassigned to other brokers.
     fn leave(&self, partition: &Arc<Partition>, now_ms: i64) {
-        // Its fetcher finds that it is gone.
+        // This makes its fetcher notice the removal.
         self.follow(partition);
-        // Until this broker has registered, the metadata may tell of the past, and the replica may have
-        // come back since: its log is kept.
+        // Before this broker has registered, the metadata may be stale and the replica may have been reassigned back,
+        // so its log is kept.
         if self.shared.epoch.get() >= 0 {
             self.delete_log(partition.topic_partition(), now_ms);
         }
     }
 
-    /// Whether a replica whose directory is gone is begun anew in another. Others are in sync and have
-    /// what it had, and it counts for nothing until it has that again. One whose directory has failed
-    /// waits for it, as in Kafka.
+    /// Returns whether a replica whose directory no longer exists is recreated in another one. This is safe because
+    /// other replicas are in sync and this one is not. A replica in a failed directory stays offline, as in Kafka.
     fn is_refilled(&self, registration: &PartitionRegistration, assigned: Uuid) -> bool {
         !registration.isr.is_empty()
             && !registration.isr.contains(&self.shared.node_id)
@@ -495,9 +496,9 @@ impl ReplicaManager {
             && self.logs.online_directory_ids().contains(&assigned)
     }
 
-    /// Where a partition belongs of which the metadata does not know the directory. A new one may
-    /// lie anywhere. One of before this start has its log, or never got a record, or lay in a
-    /// directory that is missing now: if one is missing it is not begun anew.
+    /// Returns the placement for a partition without an assigned directory. A new one can go anywhere. An existing one
+    /// without a log was either never written or in a missing directory, so it is not recreated while any directory is
+    /// missing.
     fn unassigned_placement(&self, is_start: bool, image: &MetadataImage) -> Placement {
         let online = self.logs.online_directory_ids();
         let any_missing = self.may_miss_logs
@@ -544,7 +545,7 @@ impl ReplicaManager {
     }
 }
 
-/// One line for each missing directory, however many partitions lie in it.
+/// Logs one line per missing directory, regardless of the number of partitions in it.
 fn report_missing(missing: &Missing) {
     for (directory, partitions) in missing {
         let (count, first) = (partitions.len(), partitions.first());

@@ -1,4 +1,4 @@
-//! A leader whose follower the test plays, over the network.
+//! Tests of a real leader over the network, with the test acting as its follower.
 
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
@@ -23,7 +23,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// A topic `t` with a partition of two replicas, of which the test is the second.
+    /// Creates topic `t` with one partition and two replicas. The test is the second replica.
     async fn new(overrides: &[&str]) -> Self {
         let node = TestNode::start(overrides).await;
         let leader = node.broker().node_id();
@@ -82,7 +82,7 @@ impl Scene {
         self.node.broker().controller().submit(command).await.unwrap();
     }
 
-    /// Another connection: an answer that is awaited holds up those behind it.
+    /// Opens a new connection, because a delayed request blocks the later ones on its connection.
     fn client(&self) -> Client {
         let address = self.node.address();
         let address = Address { host: address.ip().to_string().into(), port: address.port() };
@@ -117,7 +117,7 @@ impl Scene {
         self.fetch_of_log(replica, 0, offset).await
     }
 
-    /// The fetch of a replica whose log begins at `log_start_offset`.
+    /// Fetches as a replica whose log starts at `log_start_offset`.
     async fn fetch_of_log(
         &self,
         replica: (i32, i64),
@@ -156,7 +156,7 @@ async fn acks_all_waits_for_the_follower() {
     assert_eq!(fetched.high_watermark, 0, "the follower has not confirmed the record");
     let seen = scene.fetch((-1, -1), 0).await;
     assert_eq!(seen.records.map(|records| records.len()), Some(0));
-    // Who is no registered broker cannot say it either.
+    // A fetch with a wrong broker epoch cannot confirm it.
     for epoch in [scene.follower_epoch - 1, i64::MAX] {
         let forged = scene.fetch((FOLLOWER, epoch), 1).await;
         assert_eq!(forged.error_code, ErrorCode::NotLeaderOrFollower.code());
@@ -179,7 +179,7 @@ async fn a_replica_that_was_moved_away_is_neither_led_nor_kept() {
     scene.node.stop().await;
 }
 
-/// The high watermark waits for it until it has been silent for a second: somebody has to look.
+/// The high watermark waits for the joining replica for one second, and only the periodic check ends that wait.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_replica_that_dies_before_it_is_in_sync_holds_up_nobody() {
     let scene = Scene::new(&[]).await;
@@ -204,7 +204,7 @@ async fn a_produce_waits_for_followers_no_longer_than_it_says() {
     scene.node.stop().await;
 }
 
-/// It is alive, so only its lag tells.
+/// The follower is not fenced, so only its lag removes it from the ISR.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_is_silent_for_too_long_is_not_waited_for() {
     let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
@@ -217,7 +217,7 @@ async fn a_follower_that_is_silent_for_too_long_is_not_waited_for() {
     scene.node.stop().await;
 }
 
-/// Until it has deleted them too, it could bring them back as the next leader.
+/// Until the follower has deleted the records too, it could bring them back as the next leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_records_waits_for_the_follower() {
     let scene = Scene::new(&[]).await;
@@ -246,7 +246,7 @@ async fn deleting_records_waits_for_the_follower() {
     scene.node.stop().await;
 }
 
-/// What it takes to catch up must not be missing where producers wait.
+/// Catching up must not take bandwidth from the partitions that producers wait for.
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
     let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
@@ -281,7 +281,7 @@ async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
     scene.node.stop().await;
 }
 
-/// KIP-207: the last leader may have shown more than this one knows to be committed.
+/// KIP-207: the previous leader may have exposed a higher offset than this one knows to be committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_names_no_end_before_it_knows_it() {
     let scene = Scene::new(&[]).await;

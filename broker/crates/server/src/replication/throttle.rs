@@ -1,8 +1,8 @@
-//! Replication quotas (KIP-73): how fast replicas that are not in sync are served here, and fetch here.
+//! Replication quotas (KIP-73): rate limits for out-of-sync replicas, on the leader and on the follower.
 //!
-//! What was sent is a debt that is paid off at the configured rate; while there is one, throttled replicas
-//! wait. Those in sync never do, for producers wait for them. Tools set the rate on brokers and name the
-//! replicas on topics while partitions move.
+//! Transferred bytes fill a leaky bucket that drains at the configured rate, and throttled replicas wait until it is
+//! empty. In-sync replicas are never throttled, because producers wait for them. During a reassignment, tools set the
+//! rate on brokers and list the replicas on topics.
 
 use std::time::Duration;
 
@@ -14,23 +14,24 @@ use parking_lot::Mutex;
 use super::Partition;
 use crate::node::NodeContext;
 
-/// Nobody waits longer without looking again: the rate may be another one by then.
+/// The longest single delay. The rate is then checked again, because it may have changed.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Both sides of one broker.
+/// The leader and follower replication quotas of one broker.
 #[derive(Debug)]
 pub struct Throttles {
-    /// What followers are sent.
+    /// Limits the bytes sent to followers.
     pub serving: Throttle,
-    /// What leaders send.
+    /// Limits the bytes fetched from leaders.
     pub fetching: Throttle,
 }
 
+/// One replication quota.
 #[derive(Debug)]
 pub struct Throttle {
-    /// The topic's config that names the throttled replicas.
+    /// The topic config that lists the throttled replicas.
     replicas: &'static str,
-    /// In bytes a second.
+    /// Returns the rate in bytes per second.
     rate: fn(&ReplicationConfig) -> Option<u64>,
     debt: Mutex<Debt>,
 }
@@ -54,13 +55,13 @@ impl Default for Throttles {
 }
 
 impl Throttle {
-    /// For how long a replica of the partition that is not in sync has to wait; zero for not at all.
+    /// Returns how long an out-of-sync replica of the partition must wait, or zero.
     pub fn pause(&self, node: &NodeContext, partition: &Partition) -> Duration {
         let rate = self.rate_of(node, partition);
         rate.map_or(Duration::ZERO, |rate| self.debt.lock().pause(rate, node.clock.monotonic_ms()))
     }
 
-    /// Such a replica was sent so many bytes.
+    /// Records bytes transferred for an out-of-sync replica.
     pub fn record(&self, node: &NodeContext, partition: &Partition, bytes: usize) {
         if let Some(rate) = self.rate_of(node, partition) {
             self.debt.lock().add(bytes, rate, node.clock.monotonic_ms());
@@ -80,7 +81,7 @@ impl Throttle {
     }
 }
 
-/// `*` or `partition:broker,partition:broker`.
+/// Returns whether `replicas`, which is `*` or `partition:broker,partition:broker`, includes this replica.
 fn names(replicas: &str, partition: i32, broker_id: i32) -> bool {
     let own = format!("{partition}:{broker_id}");
     replicas.split(',').map(str::trim).any(|replica| replica == "*" || replica == own)

@@ -1,8 +1,8 @@
-//! Fetches that wait for one partition to get more data.
+//! The delayed requests that wait for new data on one partition, like Kafka's purgatory.
 //!
-//! Invariant: who registers and then looks at the partition sees every append that does not wake
-//! it. The fences on both sides make sure of that: an append publishes the log's end and then
-//! looks for waiters, a fetch registers and then looks at the log's end.
+//! Invariant: a request that registers and then reads the partition either sees an append or is woken by it. The fences
+//! on both sides ensure this: an append publishes the log end offset and then checks for waiters, and a fetch registers
+//! and then reads the log end offset.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Weak};
@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The list is looked through for finished waiters when it has doubled, and not below this size.
+/// Finished waiters are purged whenever the list has doubled, but not below this size.
 const PURGE_MIN: usize = 16;
 
-/// The waiters of one partition.
+/// The delayed requests of one partition.
 #[derive(Debug, Default)]
 pub struct Waiters {
     count: AtomicUsize,
@@ -27,7 +27,7 @@ struct List {
 }
 
 impl Waiters {
-    /// Has `waiter` woken by every change, until nobody else holds it any more.
+    /// Registers `waiter` to be woken by every change until its last strong reference is dropped.
     pub fn register(&self, waiter: &Arc<Notify>) {
         let mut list = self.list.lock();
         if list.waiters.len() >= list.purge_at.max(PURGE_MIN) {
@@ -40,7 +40,7 @@ impl Waiters {
         fence(Ordering::SeqCst);
     }
 
-    /// Wakes all who wait. To be called after the change can be seen.
+    /// Wakes all waiters. Call it after the change is visible.
     pub fn wake_all(&self) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) == 0 {
@@ -53,7 +53,7 @@ impl Waiters {
     }
 }
 
-/// Nobody holds a waiter whose fetch has been answered, in however many lists it is.
+/// A completed request drops its waiter, which invalidates the weak reference in every list.
 fn is_waiting(waiter: &Weak<Notify>) -> bool {
     waiter.strong_count() > 0
 }

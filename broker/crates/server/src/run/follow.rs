@@ -1,7 +1,7 @@
-//! What this broker does when the metadata changes. Runs on the metadata publisher's thread, before
-//! anybody sees the new image and before the command that caused it is answered.
+//! Applies metadata changes to the broker's components. This runs on the metadata publisher's thread, before the new
+//! image is visible and before the command that caused it completes.
 //!
-//! A panic in one part keeps no other from following.
+//! A panic in one component does not keep the others from being updated.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::quota::Quotas;
 use crate::replication::ReplicaManager;
 use crate::share::Shares;
 
-/// Everything that follows the metadata.
+/// All components that react to metadata changes.
 #[derive(Debug)]
 pub(super) struct Follower {
     pub(super) node_id: i32,
@@ -63,14 +63,14 @@ impl Follower {
             });
         };
         if changed(ConfigResourceType::Broker) {
-            // Topics that set nothing take the broker's values.
+            // Topics without overrides inherit the broker's values.
             image.topics.iter().for_each(|topic| update(&topic.name));
         } else {
             let topics =
                 delta.configs_changed.keys().filter(|r| r.kind == ConfigResourceType::Topic);
             topics.for_each(|topic| update(&topic.name));
         }
-        // After the settings: by them a leader judges a new ISR.
+        // Configs come first, because a leader evaluates a new ISR against them.
         attempt("applying partition changes", || {
             self.replicas.apply(delta, image, &log_config, self.clock.wall_ms());
         });
@@ -88,7 +88,7 @@ impl Follower {
         });
     }
 
-    /// This broker serves, and it or another one has come, gone or changed.
+    /// Handles changed broker registrations while this broker is serving.
     fn follow_brokers(&self, delta: &MetadataDelta, image: &MetadataImage) {
         for conflict in neighbours::conflicts(delta, image, self.node_id) {
             tracing::warn!("{conflict}");

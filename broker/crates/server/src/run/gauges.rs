@@ -1,4 +1,4 @@
-//! What `/metrics` asks the running broker for.
+//! Collects the gauges of a running broker for `/metrics`.
 
 mod groups;
 
@@ -126,7 +126,7 @@ fn collect_partition(
         sums.offline_replicas += 1;
         return;
     };
-    // Without those that a reassignment is adding: they are not missed yet.
+    // Replicas that a reassignment is adding do not count as under-replicated.
     let Replication { replicas, in_sync, .. } = partition.replication();
     let wanted = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(replicas);
     if partition.is_leader() {
@@ -158,11 +158,11 @@ fn collect_partition(
     gauges.collect(out);
 }
 
-/// How long after its last possible end Kafka calls a transaction late.
+/// How long after the maximum transaction timeout Kafka counts a transaction as late.
 const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 
-/// Whether a transaction is open in a partition that its coordinator should have ended long ago: it
-/// holds back all who read what is committed (`barnabas txn open`).
+/// Returns whether a partition has an open transaction that should have ended long ago. It blocks all `read_committed`
+/// consumers (see `barnabas txn open`).
 fn is_late(broker: &Broker, partition: &Partition) -> bool {
     let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
     if log.is_blocked() || log.last_stable_offset() == Partition::high_watermark(log) {
@@ -196,7 +196,7 @@ fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
     }
 }
 
-/// Transactional ids by the state of their transaction, and whose transactions readers wait for.
+/// Writes the number of transactional ids per state, and the transactions that block consumers.
 fn transactions(broker: &Broker, out: &mut Exposition) {
     let mut by_state = Census::default();
     broker.transactions().visit_machines(|machine| by_state.add(machine.census()));
@@ -206,7 +206,7 @@ fn transactions(broker: &Broker, out: &mut Exposition) {
     for held in broker.held_back().readers().held(Instant::now()) {
         let TopicPartition { topic, partition } = &held.partition;
         let replica = broker.replicas().partition(topic, *partition);
-        // The transaction may have ended since somebody read.
+        // The transaction may have ended since the last fetch.
         let stands = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
         if replica.is_some_and(|replica| replica.log().is_some_and(stands)) {
             crate::transaction::holding::readers::held_back(out, &held);
@@ -214,7 +214,7 @@ fn transactions(broker: &Broker, out: &mut Exposition) {
     }
 }
 
-/// Open connections by listener.
+/// Returns the number of open connections per listener.
 fn connections(broker: &Broker) -> BTreeMap<Arc<str>, usize> {
     broker.net().open_connections.open_by_listener()
 }

@@ -1,5 +1,5 @@
-//! The life of this broker in the cluster: it registers, is unfenced once it has caught up, says every
-//! `broker.heartbeat.interval.ms` that it lives, and hands over what it leads before it stops.
+//! The broker lifecycle: registration, unfencing once it has caught up with the metadata, a heartbeat every
+//! `broker.heartbeat.interval.ms`, and controlled shutdown.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -19,28 +19,27 @@ use super::startup::StartError;
 use crate::connectivity::Connectivity;
 use crate::replication::ReplicaManager;
 
-/// Between heartbeats while something is waited for: to be unfenced, or to be let go.
+/// The heartbeat interval while the broker waits to be unfenced or to be allowed to shut down.
 const EAGER_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The next heartbeat does not wait for the answer to the last one for longer than the interval, and
-/// this.
+/// The minimum heartbeat timeout. The actual timeout is the larger of this and the heartbeat interval.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
-/// How long a starting broker waits for another node to be found dead that has its id: Kafka's default
-/// for `initial.broker.registration.timeout.ms`.
+/// How long a starting broker waits for another registration with its id to expire. This is Kafka's default for
+/// `initial.broker.registration.timeout.ms`.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a stop waits for other brokers to take over. Docker kills after ten seconds, and the logs
-/// have to be closed within them too.
+/// How long a shutdown waits for leadership to move. Docker kills the process after ten seconds, and closing the logs
+/// must fit in that time too.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long the start of the redirect time waits for the leaders to move.
+/// How long to wait for leadership to move before the redirect time starts.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The least time that a shutdown waits to be fenced after it has redirected its clients.
+/// The minimum time that a shutdown waits to be fenced after it has redirected its clients.
 const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who this broker is to the cluster.
+/// The state needed to register this broker and send its heartbeats.
 #[derive(Debug)]
 pub(super) struct Membership {
     pub(super) controller: ControllerHandle,
@@ -54,11 +53,11 @@ pub(super) struct Membership {
     pub(super) heartbeat_interval: Duration,
 }
 
-/// A broker that is registered and gives signs of life until this is dropped.
+/// A registered broker, which sends heartbeats until this is dropped.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
     wish: watch::Sender<BrokerWish>,
-    /// What the controller answered last.
+    /// The controller's latest heartbeat response.
     state: watch::Receiver<Option<HeartbeatState>>,
     beating: JoinHandle<()>,
     controller: ControllerHandle,
@@ -66,7 +65,7 @@ pub(super) struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Waits until the broker is unfenced, which has registered.
+    /// Starts the heartbeats of a registered broker, and waits until it is unfenced.
     pub(super) async fn begin(membership: Membership) -> Result<Self, StartError> {
         let (wish, wishes) = watch::channel(BrokerWish::Serve);
         let (answers, state) = watch::channel(None);
@@ -76,7 +75,7 @@ impl Lifecycle {
         let mut lifecycle = Self { wish, state, beating, controller, broker_id };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {
-            // Heartbeats end only with the controller, which says why.
+            // Heartbeats only end when the controller stops, and `ready` returns the reason.
             lifecycle.controller.ready().await?;
         }
         Ok(lifecycle)
@@ -157,8 +156,8 @@ impl Drop for Lifecycle {
 }
 
 impl Membership {
-    /// Registers for the first time since the start. A node that took this one's id is given the time
-    /// to be found dead: `limit`, or by default [`REGISTRATION_TIMEOUT`].
+    /// Registers for the first time since startup. If another node has this id, waits for its registration to expire,
+    /// for up to `limit` (by default [`REGISTRATION_TIMEOUT`]).
     pub(super) async fn register_first(&self, limit: Option<Duration>) -> Result<(), StartError> {
         let deadline = Instant::now() + limit.unwrap_or(REGISTRATION_TIMEOUT);
         let mut has_said = false;
@@ -206,7 +205,7 @@ impl Membership {
         }
     }
 
-    /// Submits a command that may be repeated, until there is a controller that decides it.
+    /// Submits an idempotent command, and retries until an active controller has processed it.
     async fn decided(&self, command: Command) -> Result<Outcome, ControllerError> {
         loop {
             match self.controller.submit(command.clone()).await {
@@ -229,8 +228,8 @@ impl Membership {
         loop {
             let known = self.controller.image();
             let wish = *wishes.borrow_and_update();
-            // The answer waits until this node shows what it speaks of. That may take long; the next
-            // sign of life must not.
+            // The response waits until this node has applied the metadata that it refers to. That can take long, and
+            // must not delay the next heartbeat.
             let Ok(answer) =
                 timeout(patience, self.heartbeat(wish, known.last_applied.index)).await
             else {
@@ -257,20 +256,20 @@ impl Membership {
                     EAGER_INTERVAL
                 }
             };
-            // A new wish is told at once, and so is that access has changed: who changed it waits for all
-            // brokers.
+            // A new target state is sent immediately. So is an applied access change, because the request that made it
+            // waits for all brokers.
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.beat_now.notified() => {}
                 () = self.access_changed(&known) => {}
                 _changed = links.changed() => {}
-                // An error: nobody waits for this broker any more.
+                // An error means that the `BrokerLifecycle` was dropped.
                 changed = wishes.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    /// Waits until this broker acts by other ACLs, credentials or tokens than these.
+    /// Waits until this broker has applied ACLs, credentials or tokens that differ from those in `previous`.
     async fn access_changed(&self, known: &MetadataImage) {
         loop {
             let image = self.controller.image();
@@ -278,7 +277,7 @@ impl Membership {
                 return;
             }
             if self.controller.applied(image.last_applied.index + 1).await.is_err() {
-                // The next heartbeat finds out that the controller has stopped.
+                // The next heartbeat detects that the controller has stopped.
                 pending::<()>().await;
             }
         }
@@ -305,21 +304,21 @@ impl Membership {
         }
     }
 
-    /// The log directories that failed since the start.
+    /// Returns the log directories that have failed since startup.
     fn offline_dirs(&self) -> Vec<Uuid> {
         let online = self.logs.online_directory_ids();
         let registered = self.registration.log_dirs.iter().copied();
         registered.filter(|id| !online.contains(id)).collect()
     }
 
-    /// The cluster has forgotten this broker, or knows a newer one with its id.
+    /// Registers again after the controller has lost this registration or has a newer one with the same id.
     async fn register_again(&self, refusal: &ApiError) {
         tracing::warn!(
             "The controller rejected this broker's heartbeat; registering again: {refusal}"
         );
         let registration = RegisterBroker {
             log_dirs: self.logs.online_directory_ids(),
-            // It has been running all the time and lacks nothing.
+            // The process has kept running, so it has lost no data.
             previous_broker_epoch: Some(self.epoch.get()),
             ..self.registration.clone()
         };

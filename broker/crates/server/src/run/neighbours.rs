@@ -1,11 +1,10 @@
-//! Brokers that tell clients the same address: whoever follows it reaches either of them, and followers may
-//! reach themselves. The metadata takes both, so both say it.
+//! Detects brokers that advertise the same address. Clients could reach either of them, and followers could connect to
+//! themselves. The metadata accepts both, so both log a warning.
 
 use controller::image::brokers::BrokerRegistration;
 use controller::{MetadataDelta, MetadataImage};
 
-/// A sentence for each broker that has begun to serve under an address of this one, or that this one has
-/// begun to serve beside.
+/// Returns a warning for each unfenced broker that shares an address with this one, if either has just started serving.
 pub(super) fn conflicts(delta: &MetadataDelta, image: &MetadataImage, node_id: i32) -> Vec<String> {
     let Some(own) = image.brokers.get(node_id).filter(|own| !own.fenced) else { return Vec::new() };
     let served = |now: &BrokerRegistration| {

@@ -1,4 +1,4 @@
-//! The parts of the configuration, as the modules that use them want them.
+//! Converts the broker config into the settings of individual modules.
 
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use broker_coordinator::runtime::budget::StateBudget;
 use broker_transport::budget::{MemoryBudget, memory_limit};
 use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
 
-/// Stands for "never" where a timer needs a time.
+/// Stands in for "never" where a timer needs a finite duration.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 pub(super) fn net(config: &BrokerConfig) -> NetSettings {
@@ -80,7 +80,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
     let storage = &config.storage;
     let default = LogManagerConfig::default();
     LogManagerConfig {
-        // Where nothing waits to be durable but by flush.messages and flush.ms, files are synced.
+        // If only flush.messages and flush.ms require durability, the segment files are fsynced directly.
         journal_bytes_max: match config.durability {
             Durability::PowerLoss => default.journal_bytes_max,
             Durability::Kafka => None,
@@ -143,7 +143,7 @@ mod tests {
         log.set_committed(Committed::Alone);
         log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
         log.flush().unwrap();
-        // High watermarks are kept of logs that others have too.
+        // High watermarks are checkpointed only for replicated logs.
         log.set_committed(Committed::UpTo(1));
         log.delete_records_before(1).unwrap();
         let written = |now_ms| {
@@ -173,7 +173,7 @@ mod tests {
         let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         prepare(&stream, &net(&config)).unwrap();
         let socket = socket2::SockRef::from(&stream);
-        // Linux doubles them, for its own needs.
+        // Linux doubles the sizes to allow for its own overhead.
         assert_eq!(socket.send_buffer_size().unwrap(), 40_000);
         assert_eq!(socket.recv_buffer_size().unwrap(), 60_000);
     }

@@ -1,4 +1,4 @@
-//! Stopping a node, within the ten seconds that Docker gives.
+//! Signal handling and the shutdown sequence, which must fit in Docker's ten-second grace period.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,26 +17,26 @@ use super::settings;
 use super::startup::{Node, StartError};
 use crate::broker::Broker;
 
-/// How long requests that wait for something may go on.
+/// How long delayed requests get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often is looked whether they have finished.
+/// How often to check whether they have finished.
 const DRAIN_STEP: Duration = Duration::from_millis(5);
 
-/// How long connections may take to let go when all else is done.
+/// How long the remaining connection tasks get to exit at the very end.
 pub(super) const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The signals that stop a node, and those that must not end it, caught from the beginning of the
-/// start on: the same as in a JVM.
+/// The signals that stop a node and those that must not kill it, the same as in a JVM. They are caught from the
+/// beginning of startup.
 #[derive(Debug)]
 pub(super) struct Signals {
     caught: Mutex<Vec<(&'static str, Signal)>>,
 }
 
-/// In a JVM it has the threads shown, and the process goes on.
+/// A JVM prints a thread dump and keeps running.
 const QUIT: &str = "SIGQUIT";
 
-/// A write beyond `ulimit -f`: the write fails, the process goes on.
+/// Raised by a write beyond `ulimit -f`. The write fails and the process keeps running.
 const FILE_SIZE: &str = "SIGXFSZ";
 
 const CAUGHT: [(&str, Number); 5] = [
@@ -58,7 +58,7 @@ impl Signals {
         Ok(Self { caught: Mutex::new(caught.collect::<io::Result<_>>()?) })
     }
 
-    /// Waits until the node is told to stop.
+    /// Waits for a shutdown signal.
     pub(super) async fn stop(&self) {
         let signal = self.received().await;
         tracing::info!("{signal} received: shutting down");
@@ -90,15 +90,15 @@ impl Signals {
     }
 }
 
-/// The signals that were ignored when this process began, one bit each: they stay so, as in a JVM.
-/// `nohup` and a shell's background jobs rely on it.
+/// Returns the bit mask of signals that were ignored at process start. They stay ignored, as in a JVM, because `nohup`
+/// and background jobs rely on that.
 fn ignored_signals() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }
 
-/// Waits until the node has to stop; an error says why it cannot go on.
+/// Waits for a shutdown signal, or returns a fatal error.
 pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartError> {
     let mut controller = node.broker.controller().state();
     let mut all_offline = node.all_offline.subscribe();
@@ -135,7 +135,7 @@ async fn nothing_to_redirect(broker: &Broker) {
     }
 }
 
-/// Stops everything in order.
+/// Shuts down all components in order.
 pub(super) async fn stop(mut node: Node) {
     let config = node.broker.config();
     if config.controller.controlled_shutdown
@@ -160,7 +160,7 @@ pub(super) async fn stop(mut node: Node) {
     }
     node.broker.controller().shutdown().await;
     drop(node.lifecycle);
-    // Without a registration of its own this run has changed nothing since the last one.
+    // A process that never registered has changed nothing, so it keeps the previous epoch.
     let broker_epoch = match node.epoch.get() {
         -1 => node.stopped_epoch.unwrap_or(-1),
         epoch => epoch,

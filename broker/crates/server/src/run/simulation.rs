@@ -60,7 +60,7 @@ enum Defect {
     UnfencedMarkers,
     /// A producer snapshot keeps only the last batch of each producer.
     SnapshotKeepsLastBatch,
-    /// A broker registers after a power cut as if it had stopped cleanly.
+    /// A broker registers after a power failure as if it had shut down cleanly.
     TrustsPowerCut,
     /// A leader that is the only ISR member acknowledges a batch before its fsync.
     AcknowledgesUnsynced,
@@ -78,7 +78,7 @@ enum Defect {
     IgnoresDivergence,
     /// A follower does not truncate a log that has diverged.
     NeverTruncates,
-    /// A leader appends a transactional batch without asking the coordinator (KAFKA-14402).
+    /// A leader appends a transactional batch without verifying it with the coordinator (KAFKA-14402).
     SkipsVerification,
     /// The coordinator does not retry a marker that has failed.
     SendsMarkersOnce,

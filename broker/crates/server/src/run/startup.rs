@@ -1,7 +1,7 @@
-//! Starting a node: see [`super`] for the order.
+//! Node startup. See [`super`] for the order of the steps.
 //!
-//! [`start`] does what this node can do alone; [`Node::join`] needs the rest of the cluster and may
-//! wait for it for ever.
+//! [`start`] does everything that needs no other node. [`Node::join`] needs the rest of the cluster and may wait for it
+//! indefinitely.
 
 pub(super) mod background;
 mod joining;
@@ -58,7 +58,7 @@ use crate::quota::Quotas;
 use crate::share::{self, Shares};
 use crate::{connectivity_monitor, isolation};
 
-/// Why a node does not run.
+/// The reason that a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("cannot start the runtime: {0}")]
@@ -95,34 +95,34 @@ pub enum StartError {
     Http { address: String, error: io::Error },
     #[error("cannot listen for signals: {0}")]
     Signals(io::Error),
-    /// The node ran and cannot go on.
+    /// A fatal error after a successful startup.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A node of which everything that is its own has started.
+/// A node whose local components have all started.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) broker: Arc<Broker>,
     pub(super) logs: Arc<LogManager>,
     pub(super) epoch: BrokerEpoch,
-    /// `None`: this node is alone.
+    /// `None` for a single-node cluster.
     peers: Option<Arc<QuorumPeers>>,
     recovery: RecoveryReport,
     /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
     pub(super) stopped_epoch: Option<i64>,
     sockets: Sockets,
-    /// Where the page is.
+    /// The URLs of the web console.
     page: Vec<String>,
     pub(super) accepting: Vec<tokio::task::JoinHandle<()>>,
-    /// From the registration on.
+    /// Set once the broker has registered.
     pub(super) lifecycle: Option<Lifecycle>,
     pub(super) scrubber: Option<Scrubber>,
-    /// True once no log directory is left.
+    /// True once all log directories are offline.
     pub(super) all_offline: watch::Sender<bool>,
 }
 
-/// Starts what a node needs nobody else for.
+/// Starts all components that do not depend on other nodes.
 #[expect(clippy::too_many_lines, reason = "it wires the components together, one per line")]
 pub(super) async fn start(
     config: BrokerConfig,
@@ -222,8 +222,8 @@ pub(super) async fn start(
 }
 
 impl Node {
-    /// Waits until this node knows what the cluster knows, registers its broker and serves clients.
-    /// A node whose join is given up is stopped like any other.
+    /// Waits until this node has caught up with the metadata, then registers its broker and starts serving clients. If
+    /// this future is dropped, the node is shut down like any other.
     pub(super) async fn join(&mut self, started: Instant) -> Result<(), StartError> {
         // The timeout starts again here, so that log recovery does not count against it.
         let deadline = RegistrationDeadline::start(&self.broker.config());
@@ -256,11 +256,11 @@ impl Node {
         }
     }
 
-    /// Registers the broker and lets clients in.
+    /// Registers the broker and starts accepting clients.
     async fn begin_to_serve(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
         logs::report_strays(logs, broker);
-        // Only now the settings of topics are known, by which logs are cleaned and deleted.
+        // Compaction and retention need the topic configs, which are only available now.
         background::follow_settings(broker, logs);
         background::start_cleaner(broker, logs)?;
         background::start_ticking(logs, broker.clock(), self.all_offline.clone())?;
@@ -269,15 +269,16 @@ impl Node {
 
         let membership = self.membership()?;
         disk_monitor::start(broker, membership.beat_now.clone()).map_err(StartError::Thread)?;
-        // This may wait for an active controller, or for another node to be found dead.
+        // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.alive(deadline.limit(membership.register_first(limit))).await?;
         logs::mark_running(&self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
-        // Other brokers send clients here as soon as this one is unfenced: those wait a moment.
+        // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait
+        // briefly.
         let opened = self.sockets.open()?;
         self.lifecycle = Some(Lifecycle::begin(membership).await?);
-        // Only now: before, the metadata may name this broker as the leader that it was.
+        // Start these only now, because earlier metadata may still show this broker's previous leaderships.
         tokio::spawn(self.broker.groups().clone().run());
         tokio::spawn(self.broker.transactions().clone().run());
         tokio::spawn(crate::transaction::markers::run(self.broker.transaction_context().clone()));
@@ -298,13 +299,13 @@ impl Node {
         Ok(())
     }
 
-    /// Waits for others, while whoever connects hears that this node lives and serves nothing yet.
+    /// Awaits `waiting` while responding to connections that this node is alive but not serving yet.
     async fn alive<T>(&self, waiting: impl Future<Output = T>) -> T {
         let (identity, authorizer) = (self.broker.identity(), self.broker.authorizer());
         answer_during(self.sockets.answering(), identity, authorizer, waiting).await
     }
 
-    /// Waits until this node knows what its quorum knows, and says for whom it waits.
+    /// Waits until this node has caught up with the quorum, and periodically logs the reason for the wait.
     async fn wait_for_quorum(&self) -> Result<(), StartError> {
         let controller = self.broker.controller();
         loop {
@@ -349,8 +350,8 @@ impl Node {
     }
 }
 
-/// What a node waits for that reaches everybody it knows of. `unknown` is what nodes log in as, if this one does not
-/// listen to them.
+/// Explains why a node that reaches all known peers has not caught up. `unknown` is the principal that nodes
+/// authenticate as, if this node does not authorize it.
 fn why_not_current(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
     let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.node_id).collect();
     match (quorum.leader, unknown) {

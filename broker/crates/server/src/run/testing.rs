@@ -1,4 +1,4 @@
-//! A node within a test's own process.
+//! Runs a node inside the test process.
 #![allow(clippy::unwrap_used, reason = "this module is compiled only for tests")]
 
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use crate::net::NetContext;
 
 const NO_HTTP: HttpServer = |_| Box::pin(async { Ok(Vec::new()) });
 
-/// A node on a free port of 127.0.0.1, with its data in a directory of its own.
+/// A node on a free port of 127.0.0.1, with its data in a temporary directory.
 #[derive(Debug)]
 pub struct TestNode {
     node: Node,
@@ -25,12 +25,12 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    /// Starts a node; `overrides` are `key=value`.
+    /// Starts a node. Each of `overrides` is `key=value`.
     pub async fn start(overrides: &[&str]) -> Self {
         Self::launch(overrides, Guards::of, NO_HTTP).await
     }
 
-    /// The same with guards of the test.
+    /// Like [`TestNode::start`], with custom guards.
     pub async fn start_guarded(overrides: &[&str], guards: Guards) -> Self {
         Self::launch(overrides, |_| guards, NO_HTTP).await
     }

@@ -1,9 +1,8 @@
-//! A `__share_group_state` that Kafka has made becomes a compacted topic, as ours are.
+//! Enables compaction on a `__share_group_state` topic that Kafka created.
 //!
-//! Kafka writes changes of states and deletes by itself what counts no more of its topic. Here nobody does that: each
-//! record has a whole state, and compaction is enough. It would take changes that still count, though. So the states
-//! that consist of such are written anew when they are loaded, and the topic is compacted once that is durable in all
-//! of its partitions.
+//! Kafka writes incremental updates and prunes the topic itself. Barnabas writes only snapshots and relies on
+//! compaction, which would remove updates that are still needed. States that end in updates are therefore rewritten as
+//! snapshots on load, and compaction is enabled once that is durable in all partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +19,11 @@ use crate::share::context::ShareContext;
 
 const POLICY: &str = "cleanup.policy";
 
-/// Before the partitions are looked at again.
+/// The interval between checks.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Sees to that after a start. Only whose node leads the whole topic knows all of it, and a node that has just taken
-/// over Kafka's data does.
+/// Enables compaction after startup. This requires leading all partitions of the topic, as a node does right after an
+/// import from Kafka.
 pub async fn turn_on(context: Arc<ShareContext>) {
     while let Some(partitions) = led_and_not_compacted(&context) {
         if all_are_written(context.shares.coordinator(), partitions).await {
@@ -41,7 +40,7 @@ pub async fn turn_on(context: Arc<ShareContext>) {
     }
 }
 
-/// How many partitions the topic has, if there is anything to do.
+/// Returns the topic's partition count if this broker leads all partitions and compaction is off.
 fn led_and_not_compacted(context: &ShareContext) -> Option<usize> {
     let image = context.node.image();
     let topic = image.topics.by_name(SHARE_STATE_TOPIC)?;
@@ -50,7 +49,7 @@ fn led_and_not_compacted(context: &ShareContext) -> Option<usize> {
     (is_led && &**policy != "compact").then(|| topic.partitions().len())
 }
 
-/// Whether all partitions are loaded, and what that has written is durable: nobody is answered before.
+/// Returns whether all partitions are loaded and their load-time writes are durable. A shard responds only after that.
 async fn all_are_written(coordinator: &ShareCoordinator, partitions: usize) -> bool {
     let anything = || ShareKey::new(&"".into(), Uuid::ZERO, 0);
     let ask = |token| Event { token, key: anything(), question: Question::Summarize, stamp: None };

@@ -1,5 +1,5 @@
-//! Dead letters (KIP-1191): what a share group has given up is written to its dead-letter topic, one record for
-//! each, with where it came from; the record itself only if the group's settings say so.
+//! Dead-letter queues (KIP-1191): writes one DLQ record for each record that a share group archives. It names the
+//! source, and contains a copy only if the group's config enables that.
 //!
 //! The broker writes the records with its own authority. The topic must therefore opt in and have the configured
 //! prefix, and the principal that configures it needs `Write` on it (`handlers/alter_configs.rs`).
@@ -28,10 +28,10 @@ use super::persister::PATIENCE;
 use super::produce::{LocalProducer, produce_to_leader};
 use crate::share::context::ShareContext;
 
-/// The topic's own word that groups may write to it.
+/// The topic config that allows share groups to write DLQ records to it.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 
-/// Dead letters that are written together.
+/// The maximum number of DLQ records per batch.
 const TOGETHER: i64 = 100;
 
 /// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
@@ -40,9 +40,9 @@ const BATCH_BYTES_MAX: u32 = 64 << 20;
 /// The total size of the batches that are being built or written.
 const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 
-/// Before a letter is tried again: the first pause ...
+/// The initial backoff after a failed write.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-/// ... which doubles up to this.
+/// The backoff doubles up to this limit.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
@@ -74,15 +74,15 @@ struct Written {
     omitted: Vec<(i64, Omission)>,
 }
 
-/// What a letter has of its record.
+/// Whether a DLQ record includes a copy of its source record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Content {
     WithCopy,
-    /// The group wants no copies, or this one is more than the topic takes.
+    /// The group has copies disabled, or the copy is too large for the topic.
     HeadersOnly,
 }
 
-/// Why there is no dead letter.
+/// Why a DLQ record was not written.
 #[derive(Debug, thiserror::Error)]
 enum Lost {
     #[error("no dead-letter topic is configured")]
@@ -101,8 +101,8 @@ enum Lost {
     Deposed,
 }
 
-/// Writes dead letters. The records stay open for as long as their topic is away, and are done with when it has them
-/// or will never take them.
+/// Writes the DLQ records for a range. The range stays in the `Archiving` state while the topic is unavailable, and is
+/// archived once the write succeeds or fails permanently.
 pub async fn bury(
     context: &ShareContext,
     local: &LocalProducer,
@@ -165,7 +165,7 @@ async fn bury_some(
 ) -> Result<Written, Lost> {
     let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
     while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
-        // An operator may name another topic meanwhile, or none.
+        // The group's DLQ topic may be changed or unset between attempts.
         let group = leader.group.load_full();
         let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
         let copies = group.copies_dead_letters && content == Content::WithCopy;
@@ -250,7 +250,7 @@ async fn destination(
     if !topic.starts_with(prefix.as_str()) {
         return Err(Lost::Prefix { topic: topic.to_owned(), prefix: prefix.clone() });
     }
-    // Refused when it is set; an imported group may have it.
+    // Config validation rejects such a name, but an imported group may have one.
     if topic.starts_with("__") {
         return Err(Lost::Internal(topic.to_owned()));
     }

@@ -1,7 +1,8 @@
-//! A share group is to have no state any more in topics, which the group coordinator and share coordinators both know of.
+//! Deletes a share group's state for a topic at both the group coordinator and the share coordinators.
 //!
-//! Invariant: the group does not take a partition for begun whose state may be gone, since its leader would serve nobody.
-//! So the group writes the deletion down first, and wherever that is cut off, members begin anew or it is repeated.
+//! Invariant: the group never treats a partition as initialized if its state may be gone, because the leader could not
+//! serve it. The group therefore records the deletion first. After an interruption, either new members initialize the
+//! topic again or the deletion is repeated.
 
 use broker_coordinator::group::share::states::Deletion;
 use broker_coordinator::share::coordinator::event::Question;
@@ -11,10 +12,10 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use super::persister;
 use crate::share::context::ShareContext;
 
-/// Deletes where a group is in a topic.
+/// Deletes a group's state for a topic.
 ///
 /// # Errors
-/// A coordinator stays away. What is left goes with the next try.
+/// A coordinator is unavailable. A retry deletes the rest.
 pub async fn delete(
     context: &ShareContext,
     group: &StrBytes,
@@ -23,7 +24,7 @@ pub async fn delete(
     let groups = &context.groups;
     groups.forget_shares(group, vec![topic_id], Deletion::Pending).await?;
     let deleted = delete_states(context, group, topic_id).await;
-    // In either case: members may have come meanwhile, and what they began with may be gone.
+    // Update the group even on failure: members may have joined and initialized state that has just been deleted.
     let deletion = if deleted.is_ok() { Deletion::Done } else { Deletion::Pending };
     groups.forget_shares(group, vec![topic_id], deletion).await?;
     deleted

@@ -1,4 +1,4 @@
-//! Where partitions end, wherever they are led.
+//! Looks up the high watermarks of local and remote partitions, for the lag of share groups.
 
 use protocol_codec::StrBytes;
 use protocol_codec::codes::place::LATEST;
@@ -8,10 +8,10 @@ use protocol_codec::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTo
 use crate::links::ask_leader;
 use crate::share::context::ShareContext;
 
-/// A version that all brokers speak.
+/// A ListOffsets version that all brokers support.
 const VERSION: i16 = 9;
 
-/// The end of what members may get of a partition. `None`: its leader is not reached.
+/// Returns a partition's high watermark from the local log or its leader, or `None` if the leader is unavailable.
 pub async fn log_end(context: &ShareContext, topic: &StrBytes, partition: i32) -> Option<i64> {
     if let Some(here) = context.replicas.partition(topic, partition).filter(|one| one.is_leader()) {
         return here.log().map(|log| log.high_watermark());

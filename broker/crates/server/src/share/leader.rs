@@ -1,8 +1,8 @@
-//! A partition that a share group uses, at its leader: the pure [`SharePartition`] with its log, the members that
-//! wait for records or for what they said to be written down, and one task at a time that loads and writes.
+//! A share partition at its leader: the pure [`SharePartition`], its log, and the requests that wait for records or for
+//! a state write. At most one task loads or writes the state at a time.
 //!
-//! Invariant: the lock is short. The log is read without it, and what was read counts only as far as it is still
-//! free then; so somebody always gets on.
+//! The lock is held only briefly. The log is read without it, and only the records that are still available afterwards
+//! are acquired, so some member always makes progress.
 
 mod read;
 
@@ -31,37 +31,38 @@ use crate::replication::Partition;
 use crate::replication::waiters::Waiters;
 use crate::share::context::ShareContext;
 
-/// What a client hears when its acknowledgement is written down.
+/// Receives the result of the state write for an acknowledgement.
 pub type Settled = oneshot::Receiver<Result<(), ErrorCode>>;
 
+/// A share partition that this broker leads.
 #[derive(Debug)]
 pub struct ShareLeader {
     pub key: ShareKey,
     pub partition: Arc<Partition>,
-    /// The leader epoch in which this broker leads the partition here.
+    /// The leader epoch in which this instance was created.
     pub epoch: i32,
     pub group: ArcSwap<ShareGroupConfig>,
     /// Held by the one task of this partition that waits for memory for dead-letter records, or builds them.
     pub dead_letter_queue: tokio::sync::Mutex<()>,
     stage: Mutex<Stage>,
-    /// While it does not serve: the records that pause, for when it or its successor here does.
+    /// The retry backoffs to restore when this instance or its successor on this broker has loaded the state.
     pauses: Mutex<Vec<Run<i64>>>,
     waiters: Waiters,
     pace: Pace,
     turn: Turn,
-    /// When the timer rings that is set for this partition.
+    /// The deadline of this partition's timer.
     armed_ms: AtomicI64,
     _charge: Charge<Principal>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Nobody has asked the coordinator yet.
+    /// The load has not started.
     New,
     Loading,
     Serving(Box<Serving>),
-    /// Another leader has taken over, or the group has gone. Once somebody has been told, whoever comes next begins
-    /// anew.
+    /// The leader was fenced or the group was deleted. After one request has received the error, the next one creates a
+    /// new instance.
     Ended {
         error: ErrorCode,
         is_told: bool,
@@ -72,9 +73,9 @@ enum Stage {
 struct Serving {
     partition: SharePartition,
     state_epoch: i32,
-    /// A task writes what there is to write.
+    /// Whether a task is writing the state.
     is_writing: bool,
-    /// Who waits for which write.
+    /// The pending acknowledgements, each with the number of its write.
     unsettled: Vec<(u64, oneshot::Sender<Result<(), ErrorCode>>)>,
 }
 
@@ -91,17 +92,18 @@ impl Stage {
     }
 }
 
-/// What is to be done for a partition after something has happened to it.
+/// The work that a change to a share partition requires.
 #[derive(Debug, Default)]
 pub struct FollowUp {
-    /// [`ShareLeader::work`] has something to do, and nobody does it.
+    /// The caller must spawn [`ShareLeader::work`].
     pub is_work: bool,
-    /// When [`ShareLeader::on_time`] is to be called.
+    /// When to call [`ShareLeader::on_time`].
     pub deadline_ms: Option<i64>,
     pub given_up: Vec<GivenUp>,
 }
 
 impl ShareLeader {
+    /// Creates an unloaded share partition that inherits the retry backoffs of the instance `before`.
     pub fn new(
         key: ShareKey,
         partition: Arc<Partition>,
@@ -128,43 +130,46 @@ impl ShareLeader {
         }
     }
 
-    /// Whether whoever asks had better ask a new one.
+    /// Returns whether this instance must be replaced by a new one.
     pub fn has_ended(&self) -> bool {
         matches!(*self.stage.lock(), Stage::Ended { is_told: true, .. }) || !self.leads()
     }
 
-    /// Whether what becomes of records is decided here.
+    /// Returns whether the state is loaded and this broker is still the leader.
     pub fn serves(&self) -> bool {
         matches!(*self.stage.lock(), Stage::Serving(_)) && self.leads()
     }
 
-    /// Whether this is still the leader epoch in which it began.
+    /// Returns whether this broker still leads the partition in this instance's epoch.
     pub fn leads(&self) -> bool {
         self.partition.is_leader() && self.partition.leadership().epoch == self.epoch
     }
 
-    /// Whether a timer rings by this time.
+    /// Returns whether a timer is set for `at_ms` or earlier.
     pub fn is_armed(&self, at_ms: i64) -> bool {
         self.armed_ms.load(Ordering::Acquire) <= at_ms
     }
 
-    /// Notes that a timer is to ring at this time. False: one rings before.
+    /// Records a timer for `at_ms`. Returns `false` if one is already set for that time or earlier.
     pub fn arm(&self, at_ms: i64) -> bool {
         self.armed_ms.fetch_min(at_ms, Ordering::AcqRel) > at_ms
     }
 
-    /// The timer has rung.
+    /// Records that the timer has fired.
     pub fn disarm(&self) {
         self.armed_ms.store(i64::MAX, Ordering::Release);
     }
 
-    /// Has `waiter` woken when there may be records for a member.
+    /// Wakes `waiter` when records may be available.
     pub fn register(&self, waiter: &Arc<Notify>) {
         self.waiters.register(waiter);
         self.partition.register(waiter);
     }
 
-    /// A member says what became of records. What it waits for is `None` if nothing has to be written.
+    /// Applies a member's acknowledgements. Returns a receiver for the state write, or `None` if none is needed.
+    ///
+    /// # Errors
+    /// The member has not acquired the records, or the partition is not being served.
     pub fn acknowledge(
         &self,
         now_ms: i64,
@@ -182,15 +187,15 @@ impl ShareLeader {
         self.serving(|serving| Ok(acknowledge(serving)))?.map_err(AckFailure::Records)
     }
 
-    /// A member begins to fetch. The group may have been moved or deleted before it came, of which nobody tells a leader:
-    /// the coordinator refuses the next write then.
+    /// Checks the cached state with a write when a member starts to fetch. Leaders are not notified of an offset reset
+    /// or a group deletion, but the coordinator then rejects the write.
     pub fn confirm(&self) {
         if let Stage::Serving(serving) = &mut *self.stage.lock() {
             serving.partition.confirm();
         }
     }
 
-    /// A member has gone.
+    /// Releases the records of a member whose session ended.
     pub fn release(&self, member: &str) {
         let released = self.serving(|serving| Ok(serving.partition.release(member)));
         if released == Ok(true) {
@@ -198,14 +203,14 @@ impl ShareLeader {
         }
     }
 
-    /// Ends locks and pauses.
+    /// Expires acquisition locks and retry backoffs.
     pub fn on_time(&self, now_ms: i64) {
         if self.serving(|serving| Ok(serving.partition.on_time(now_ms))) == Ok(true) {
             self.waiters.wake_all();
         }
     }
 
-    /// The group's settings have changed.
+    /// Applies a change to the group's config.
     pub fn follow(&self, group: Arc<ShareGroupConfig>) {
         let settings = group.partition;
         self.group.store(group);
@@ -216,7 +221,7 @@ impl ShareLeader {
         self.waiters.wake_all();
     }
 
-    /// These are in the dead-letter topic, or never will be.
+    /// Archives a range whose DLQ write has succeeded or failed permanently.
     pub fn buried(&self, given_up: &GivenUp) {
         let _ended = self.serving(|serving| {
             serving.partition.buried(given_up.first, given_up.last);
@@ -225,12 +230,12 @@ impl ShareLeader {
         self.waiters.wake_all();
     }
 
-    /// Whether nobody has any record, and all is written down.
+    /// Returns whether no records are acquired and all state is written.
     pub fn is_quiet(&self) -> bool {
         self.stage.lock().is_quiet()
     }
 
-    /// Ends it if that loses nothing. Returns from when on it may be forgotten: once its last pause is over.
+    /// Ends this instance if it is idle. Returns the end of its last retry backoff, after which it can be dropped.
     pub fn retire(&self, now_ms: i64) -> Option<i64> {
         let mut stage = self.stage.lock();
         if !stage.is_quiet() {
@@ -244,7 +249,7 @@ impl ShareLeader {
         Some(pauses.iter().map(|pause| pause.value).max().unwrap_or(now_ms))
     }
 
-    /// What there is to do now. To be asked after everything that is done to a partition.
+    /// Returns the work that is now due. Call it after every operation on the partition.
     pub fn follow_up(&self) -> FollowUp {
         match &mut *self.stage.lock() {
             stage @ Stage::New => {
@@ -262,12 +267,11 @@ impl ShareLeader {
         }
     }
 
-    /// Loads the partition, or writes what there is to write. For one task at a time, which
-    /// [`ShareLeader::follow_up`] asks for.
+    /// Loads the state or writes pending changes. Run it only when [`ShareLeader::follow_up`] requests it.
     pub async fn work(&self, context: &ShareContext) {
         if matches!(*self.stage.lock(), Stage::Loading) {
             let mut loaded = self.load(context).await;
-            // Members find nothing meanwhile. To be told that a coordinator is away would end them.
+            // Fetches return no records in the meantime, because a coordinator error is fatal for share consumers.
             while matches!(loaded, Err(ErrorCode::CoordinatorNotAvailable)) && self.leads() {
                 loaded = self.load(context).await;
             }
@@ -306,7 +310,7 @@ impl ShareLeader {
         Ok(Serving { partition, state_epoch, is_writing: false, unsettled: Vec::new() })
     }
 
-    /// Where a group begins that has never been here.
+    /// Returns the initial start offset, according to `share.auto.offset.reset`.
     fn first_offset(&self, context: &ShareContext) -> Result<i64, ErrorCode> {
         let (log, _) = self.partition.leader_log(-1).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let group = self.group.load();
@@ -332,18 +336,18 @@ impl ShareLeader {
         write.map(|write| (serving.state_epoch, write))
     }
 
-    /// Tells who has waited for a write. Returns whether there may be something for somebody now.
+    /// Completes the acknowledgements that waited for a write. Returns whether waiting fetches should wake up.
     fn written(&self, now_ms: i64, written: Result<(), Refusal>) -> bool {
         let mut stage = self.stage.lock();
         let Stage::Serving(serving) = &mut *stage else { return true };
-        // What comes after a pause is told when that is over.
+        // The timer wakes the fetches for records that are in a retry backoff.
         let before = serving.partition.next_offset(now_ms);
         let number = serving.partition.written(written.is_ok());
         let has_news = serving.partition.next_offset(now_ms) != before;
         let told = written.as_ref().map_err(|refusal| for_clients(*refusal)).copied();
         let is_due = |(write, _): &mut (u64, _)| *write <= number;
         for (_, client) in serving.unsettled.extract_if(.., is_due) {
-            // A client that has gone does not listen any more.
+            // The client may have disconnected.
             let _ = client.send(told);
         }
         if let Err(refusal) = written {
@@ -356,7 +360,7 @@ impl ShareLeader {
         has_news
     }
 
-    /// Does something to the partition, if it is there.
+    /// Calls `act` with the loaded state, or fails if the partition is not being served.
     fn serving<T>(
         &self,
         act: impl FnOnce(&mut Serving) -> Result<T, ErrorCode>,
@@ -418,7 +422,7 @@ impl From<ErrorCode> for AckFailure {
     }
 }
 
-/// What a client is told of what the share coordinator said, as in Kafka.
+/// Maps a share coordinator error to the error for clients, as Kafka does.
 fn for_clients(refusal: Refusal) -> ErrorCode {
     match refusal.error {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {

@@ -12,7 +12,7 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::share::key::ShareKey;
 use protocol_codec::ErrorCode;
 
-/// An estimate for a share partition without acquired records: its state, its group's settings and its table entries.
+/// An estimate for a share partition without acquired records: its state, its group's config and its table entries.
 const PARTITION_BYTES: usize = 1_024;
 
 /// The memory of the loaded share partitions, by principal.

@@ -1,5 +1,4 @@
-//! All partitions that share groups use and this broker leads, with their one timer, and the tasks that load and
-//! write for them.
+//! The share partitions that this broker leads, their shared timer, and the tasks that load and write their state.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -29,7 +28,7 @@ use super::session::{Member, ShareSessions};
 use crate::replication::Partition;
 use crate::share::context::ShareContext;
 
-/// What this broker does for share groups.
+/// The share group state of a broker: its share coordinator, sessions and share partitions.
 pub struct Shares {
     coordinator: ShareCoordinator,
     sessions: ShareSessions,
@@ -38,9 +37,9 @@ pub struct Shares {
     leaders: Mutex<HashMap<ShareKey, Arc<ShareLeader>>>,
     memory: LeaderMemory,
     timers: Mutex<Timers<ShareKey>>,
-    /// Those that have something to load or to write.
+    /// The share partitions that need a load or a state write.
     work: Mutex<Vec<Arc<ShareLeader>>>,
-    /// What is to be written to dead-letter topics.
+    /// The ranges that wait for a DLQ task.
     dead: Mutex<Vec<(Arc<ShareLeader>, GivenUp)>>,
     copy_limits: CopyLimits,
     lost: LostRecords,
@@ -53,7 +52,7 @@ impl fmt::Debug for Shares {
     }
 }
 
-/// Ends what a connection had when the connection ends.
+/// Ends a connection's share sessions and releases their records on drop.
 #[derive(Debug)]
 pub struct ConnectionGuard {
     shares: Weak<Shares>,
@@ -71,6 +70,7 @@ impl Drop for ConnectionGuard {
 }
 
 impl Shares {
+    /// Creates a manager without sessions or share partitions.
     pub fn new(coordinator: ShareCoordinator, config: Arc<LiveConfig>, clock: Clock) -> Self {
         let max_bytes = config.load().fetch.session_cache_max_bytes;
         let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
@@ -92,10 +92,12 @@ impl Shares {
         }
     }
 
+    /// Returns this broker's share coordinator.
     pub fn coordinator(&self) -> &ShareCoordinator {
         &self.coordinator
     }
 
+    /// Returns the share sessions.
     pub fn sessions(&self) -> &ShareSessions {
         &self.sessions
     }
@@ -111,17 +113,17 @@ impl Shares {
         &self.copy_limits
     }
 
-    /// What groups have given up here.
+    /// Returns the metrics of archived records.
     pub fn lost(&self) -> &LostRecords {
         &self.lost
     }
 
-    /// What a connection keeps that has sessions.
+    /// Returns the guard that a connection with share sessions must hold.
     pub fn guard(self: &Arc<Self>, connection: u64) -> ConnectionGuard {
         ConnectionGuard { shares: Arc::downgrade(self), connection }
     }
 
-    /// A partition that this broker leads, as a group uses it. The first who asks has it loaded.
+    /// Returns a share partition that this broker leads. The first call starts loading it.
     ///
     /// # Errors
     /// The error of [`LeaderMemory::charge`] if loading the partition would exceed the share of `principal`.
@@ -154,7 +156,7 @@ impl Shares {
         Ok(leader)
     }
 
-    /// A member has gone: others get what it had.
+    /// Releases the records of a member whose session ended.
     pub fn release(&self, member: &Member) {
         let leaders = self.leaders.lock();
         let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
@@ -167,7 +169,7 @@ impl Shares {
         }
     }
 
-    /// Sees to what follows from what was done to a partition.
+    /// Schedules the work that an operation on a share partition has caused.
     pub fn see_to(&self, leader: &Arc<ShareLeader>) {
         let FollowUp { is_work, deadline_ms, given_up } = leader.follow_up();
         if is_work {
@@ -190,13 +192,13 @@ impl Shares {
         }
     }
 
-    /// Forgets a partition that no member of its group fetches here, once all is written down: the group may begin
-    /// somewhere else in it before the next one comes.
+    /// Unloads an idle share partition whose group has no session here, because its offsets may be reset before the
+    /// next member arrives.
     fn retire(&self, leader: &Arc<ShareLeader>) {
         if !leader.is_quiet() {
             return;
         }
-        // Under the lock: who comes now finds nothing, and loads it again.
+        // Hold the lock, so that a concurrent request misses this instance and loads a new one.
         let mut leaders = self.leaders.lock();
         let is_its = |known: &Arc<ShareLeader>| Arc::ptr_eq(known, leader);
         let is_known = leaders.get(&leader.key).is_some_and(is_its);
@@ -211,12 +213,12 @@ impl Shares {
         }
     }
 
-    /// Sets the timer of a partition. Returns whether it is the first one that rings.
+    /// Sets a partition's timer. Returns whether it is now the earliest.
     fn arm(&self, leader: &ShareLeader, at_ms: i64) -> bool {
         if leader.is_armed(at_ms) {
             return false;
         }
-        // Before the leader notes it: of two who do this at once the later time must not be what stays.
+        // Lock before updating the leader, so that the earlier of two concurrent deadlines wins.
         let mut timers = self.timers.lock();
         if !leader.arm(at_ms) {
             return false;
@@ -226,7 +228,7 @@ impl Shares {
         is_first
     }
 
-    /// Runs timers, loads and writes, for as long as the broker serves. To be spawned once.
+    /// Runs timers, loads and writes for the lifetime of the broker. Spawn it once.
     pub async fn run(context: Arc<ShareContext>, local: LocalProducer) {
         loop {
             let shares = &context.shares;
@@ -274,7 +276,7 @@ impl Shares {
         }
     }
 
-    /// Takes over what the metadata says. Does not wait for anything.
+    /// Applies a metadata delta, without blocking.
     pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
         self.coordinator.follow_leaders(delta, image, node_id);
         if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
@@ -297,8 +299,7 @@ impl Shares {
     }
 }
 
-/// Nobody gets these records any more: whoever looks for them finds it here. One line for all that a member gives
-/// back at once.
+/// Logs archived records, which are never delivered again. One line covers all ranges of an operation.
 fn say_given_up<'a>(
     leader: &ShareLeader,
     reason: Reason,

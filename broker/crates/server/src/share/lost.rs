@@ -1,7 +1,7 @@
-//! How many records share groups have given up on this broker, by group and topic, for `/metrics`.
+//! Metrics of the records that share groups archived unprocessed on this broker, by group and topic.
 //!
-//! A count outlives the group's stay in the partition, or nobody would ever see it. So it goes with its topic, and
-//! there are no more than [`NAMED_MAX`]: whoever may read a topic makes groups.
+//! A counter must outlive the loaded share partition to be scraped, so it is removed only with its topic. Any client
+//! with read access can create groups, so at most [`NAMED_MAX`] counters have labels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,44 +11,46 @@ use broker_coordinator::share::partition::{GivenUp, Reason};
 use parking_lot::Mutex;
 use protocol_codec::StrBytes;
 
-/// Groups with a topic that are counted by name. Those that come later are counted together, without one.
+/// The maximum number of labeled (group, topic) pairs. Later pairs share one counter with empty labels.
 const NAMED_MAX: usize = 1_000;
 
 /// A group with a longer ID is counted without a name. Group IDs can have 32,767 bytes.
 const GROUP_ID_BYTES_MAX: usize = 1_024;
 
+/// The counters of archived records and DLQ records.
 #[derive(Debug, Default)]
 pub struct LostRecords(Mutex<BTreeMap<Place, Counts>>);
 
-/// A group, and a topic of which it has given up records.
 type Place = (StrBytes, Arc<str>);
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Counts {
     rejected: u64,
     exhausted: u64,
-    /// Dead letters written.
+    /// DLQ records written.
     letters: u64,
-    /// Dead letters that lack the configured copy of their record.
+    /// DLQ records that lack the configured copy of their source record.
     omitted: u64,
 }
 
 impl LostRecords {
+    /// Counts an archived range.
     pub fn given_up(&self, group: &StrBytes, topic: &Arc<str>, lost: &GivenUp) {
         let records = (lost.last - lost.first + 1).unsigned_abs();
         self.count(group, topic, |counts| match lost.reason {
             Reason::Rejected => counts.rejected += records,
             Reason::Exhausted => counts.exhausted += records,
-            // By whoever led the partition then.
+            // The previous leader has already counted these.
             Reason::Earlier => {}
         });
     }
 
+    /// Counts written DLQ records.
     pub fn buried(&self, group: &StrBytes, topic: &Arc<str>, letters: i64) {
         self.count(group, topic, |counts| counts.letters += letters.unsigned_abs());
     }
 
-    /// Counts dead letters that were written without the configured copy of their record.
+    /// Counts DLQ records that were written without the configured copy of their source record.
     pub fn omitted(&self, group: &StrBytes, topic: &Arc<str>, letters: usize) {
         self.count(group, topic, |counts| counts.omitted += letters as u64);
     }
@@ -62,10 +64,12 @@ impl LostRecords {
         add(all.entry(place).or_default());
     }
 
+    /// Removes the counters of a deleted topic.
     pub fn forget_topic(&self, gone: &str) {
         self.0.lock().retain(|(_, topic), _| **topic != *gone);
     }
 
+    /// Writes the counters as metrics.
     pub fn collect(&self, out: &mut Exposition) {
         let mut letters: BTreeMap<StrBytes, (u64, u64)> = BTreeMap::new();
         for ((group, topic), counts) in &*self.0.lock() {

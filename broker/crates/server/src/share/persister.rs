@@ -1,7 +1,7 @@
-//! The way to the share coordinator of a partition, wherever it is: in this process, or on another broker.
+//! The client of the share coordinators, which may be local or on another broker.
 //!
-//! What passes (it moves, it loads, it is not reached) is waited for, up to [`PATIENCE`]; the topic is created if
-//! there is none. Whoever asks hears only what will not pass.
+//! Transient errors (the coordinator is moving, loading or unreachable) are retried for up to [`RETRY_TIMEOUT`]. The
+//! state topic is created if it is missing.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -22,29 +22,31 @@ use tokio::time::{Instant, sleep};
 use crate::links::{Place, ask_leader};
 use crate::share::context::ShareContext;
 
-/// How long a coordinator may be away.
+/// How long a request is retried while its coordinator is unavailable.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Before a coordinator is asked again: the first pause ...
+/// The initial backoff before a retry.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// ... which doubles up to this.
+/// The backoff doubles up to this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The version in which brokers of one release ask each other about summaries and writes.
+/// The version of WriteShareGroupState and ReadShareGroupStateSummary between brokers.
 const VERSION: i16 = 1;
 
 /// The next [`Stamp::sequence`] of this process.
 static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
-/// What a coordinator says to a question.
+/// A successful response of a share coordinator.
 enum Said {
     Done,
     State(i32, KeptState),
     Summary(Summary),
 }
 
-/// All that is known of a partition, with the epoch of that state. From now on whoever led it before writes no
-/// more.
+/// Returns a share partition's state epoch and state, and fences earlier leaders.
+///
+/// # Errors
+/// The coordinator rejects the request or stays unavailable.
 pub async fn read(
     context: &ShareContext,
     key: &ShareKey,
@@ -56,7 +58,10 @@ pub async fn read(
     }
 }
 
-/// Has something written down.
+/// Sends an initialize, write or delete request.
+///
+/// # Errors
+/// The coordinator rejects the request or stays unavailable.
 pub async fn change(
     context: &ShareContext,
     key: &ShareKey,
@@ -65,7 +70,10 @@ pub async fn change(
     ask(context, key, question).await.map(|_done| ())
 }
 
-/// How far a group is in a partition.
+/// Returns a share partition's summary.
+///
+/// # Errors
+/// The coordinator rejects the request or stays unavailable.
 pub async fn summarize(context: &ShareContext, key: &ShareKey) -> Result<Summary, Refusal> {
     match ask(context, key, &Question::Summarize).await? {
         Said::Summary(summary) => Ok(summary),
@@ -103,7 +111,7 @@ fn is_writer_deposed(context: &ShareContext, key: &ShareKey, question: &Question
     partition.is_none_or(|partition| !partition.is_leader() || partition.is_suspended())
 }
 
-/// A coordinator may have yet to hear of a new partition that is known here.
+/// Like [`is_transient`], but also covers a new partition that the coordinator's metadata may still lack.
 fn passes_for(context: &ShareContext, key: &ShareKey, refusal: Refusal) -> bool {
     let is_known = || {
         context
@@ -116,7 +124,7 @@ fn passes_for(context: &ShareContext, key: &ShareKey, refusal: Refusal) -> bool 
     passes(refusal.error) || refusal.error == ErrorCode::UnknownTopicOrPartition && is_known()
 }
 
-/// Whether a coordinator is away, or a leader on its way.
+/// Returns whether the error means that a coordinator or leader is temporarily unavailable.
 pub fn passes(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -160,7 +168,7 @@ async fn ask_once(
     }
 }
 
-/// Puts the question to another broker. All five requests have the same frame around one partition.
+/// Sends the request to another broker. All five APIs wrap a single partition in the same structure.
 async fn ask_other(
     context: &ShareContext,
     leader: i32,
@@ -227,7 +235,7 @@ async fn ask_other(
     Ok(Said::Done)
 }
 
-/// What another broker refuses. Its words are its own; what is told here are those of the error.
+/// Converts a remote error code to a result. The remote message is only logged.
 fn refusal(code: i16, words: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),

@@ -1,7 +1,7 @@
-//! Share sessions (KIP-932): which partitions a member fetches from this broker. Requests name only what changes,
-//! and are numbered: one that was lost or came twice is found out.
+//! Share sessions (KIP-932): the partitions that a member fetches from this broker. Requests are incremental and carry
+//! an epoch, which detects lost and duplicated ones.
 //!
-//! A session ends when its member says so, or with its connection: then others get the records that it had.
+//! A session ends on request or with its connection, and its acquired records are then released.
 //!
 //! A session belongs to the principal that opened it. Other principals cannot use, replace or close it.
 
@@ -14,19 +14,19 @@ use broker_coordinator::runtime::owned::owned_str;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-/// The epoch of a request that begins a session.
+/// The epoch of a request that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
 
-/// The epoch of a request that ends it.
+/// The epoch of a request that closes a session.
 pub const FINAL_EPOCH: i32 = -1;
 
-/// Partitions of one session at most.
+/// The maximum number of partitions per session.
 const PARTITIONS_MAX: usize = 100_000;
 
-/// A partition, by the id of its topic and its number.
+/// A topic ID and a partition index.
 pub type Place = (Uuid, i32);
 
-/// Who has a session.
+/// The group and member ID that identify a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
     pub group: StrBytes,
@@ -34,7 +34,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// The names are copies: a session outlives the frame of its request.
+    /// Copies the IDs, because a session outlives the request frame.
     pub fn new(group: &StrBytes, id: &StrBytes) -> Self {
         Self { group: owned_str(group), id: owned_str(id) }
     }
@@ -42,11 +42,11 @@ impl Member {
 
 #[derive(Debug)]
 struct Session {
-    /// That of the next request.
+    /// The expected epoch of the next request.
     epoch: i32,
     connection: u64,
     partitions: Vec<Place>,
-    /// Whose turn it is first.
+    /// The rotation of the partition order, which prevents starvation.
     turn: usize,
 }
 
@@ -56,7 +56,7 @@ pub struct ShareSessions {
     sessions: Mutex<FairCache<Member, Session>>,
 }
 
-/// What a request says of its session.
+/// The session fields of a ShareFetch request.
 #[derive(Debug)]
 pub struct Asked<'a> {
     pub principal: &'a Principal,
@@ -69,12 +69,12 @@ pub struct Asked<'a> {
     pub adds_readable: bool,
 }
 
-/// The partitions that a fetch means.
+/// The partitions of a fetch.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Places {
-    /// In the order of their turns.
+    /// All partitions, in the order in which to fetch them.
     pub all: Vec<Place>,
-    /// Those that the session did not have before.
+    /// The partitions that this request added.
     pub new: Vec<Place>,
 }
 
@@ -99,10 +99,12 @@ impl ShareSessions {
         self.sessions.lock().collect(out);
     }
 
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.sessions.lock().len()
     }
 
+    /// Returns whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -115,8 +117,9 @@ impl ShareSessions {
     /// partitions must stay, because the client could not acknowledge their records without it.
     ///
     /// # Errors
-    /// `SHARE_SESSION_LIMIT_REACHED` if there is no room. `SHARE_SESSION_NOT_FOUND` if the session is missing or belongs
-    /// to another principal. `INVALID_SHARE_SESSION_EPOCH` or `INVALID_REQUEST` if the request is out of sequence.
+    /// `SHARE_SESSION_LIMIT_REACHED` if the cache is full. `SHARE_SESSION_NOT_FOUND` if the session is missing or
+    /// belongs to another principal. `INVALID_SHARE_SESSION_EPOCH` or `INVALID_REQUEST` if the request is out of
+    /// sequence.
     pub fn fetch(
         &self,
         member: &Member,
@@ -163,7 +166,7 @@ impl ShareSessions {
         if is_invalid { Ok(places) } else { Err(ErrorCode::ShareSessionLimitReached) }
     }
 
-    /// Notes a request that acknowledges and fetches nothing.
+    /// Validates the epoch of a ShareAcknowledge request and advances its session.
     ///
     /// # Errors
     /// The request is not the next one of a session that belongs to `owner`.
@@ -183,7 +186,7 @@ impl ShareSessions {
         }
     }
 
-    /// Whether a group has a member here.
+    /// Returns whether any member of the group has a session on this broker.
     pub fn has_group(&self, group: &StrBytes) -> bool {
         self.sessions.lock().iter().any(|(member, _, _)| member.group == *group)
     }
@@ -288,7 +291,7 @@ mod tests {
             Ok(2)
         );
         assert_eq!(error(2), Some(ErrorCode::InvalidShareSessionEpoch));
-        // Each partition has its turn.
+        // The partition order rotates.
         let first = |epoch| fetch(&sessions, &member, &asked(epoch, &[])).unwrap().all[0];
         assert_ne!(first(1), first(2));
         assert_eq!(sessions.acknowledge(&ALICE, &member, 3, 0), Ok(()));

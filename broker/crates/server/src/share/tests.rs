@@ -1,5 +1,4 @@
-//! Members of a share group on the wire, on one node: sessions, locks that end with connections, and what the
-//! share coordinator keeps.
+//! Wire-level tests of share group members on one node: sessions, lock release on disconnect, and persisted state.
 
 mod troubles;
 
@@ -31,7 +30,7 @@ fn connect(node: &TestNode) -> Client {
     Client::connect(address, ClientConfig::default())
 }
 
-/// A topic with one partition, from whose beginning the group reads.
+/// Creates a topic with one partition, which the group consumes from offset 0.
 async fn topic(node: &TestNode, client: &Client) -> Uuid {
     let topic_id = create(client, "t").await;
     let begin = Question::Initialize { state_epoch: 1, start_offset: 0 };
@@ -73,7 +72,7 @@ async fn append(client: &Client, mut batch: BatchBuilder, values: std::ops::Rang
         timeout_ms: 10_000,
         topic_data,
     };
-    // The last version in which leaders may leave coordinators alone.
+    // The last version in which leaders need not add partitions to the transaction.
     let answer = client.call(11, &request).await.unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }
@@ -111,7 +110,7 @@ impl Member {
             group_id: Some("g".into()),
             member_id: Some(self.id.into()),
             share_session_epoch: self.epoch,
-            // Longer than the client waits: a fetch that nobody wakes fails.
+            // Longer than the client's timeout, so a missed wake-up fails the test.
             max_wait_ms: 600_000,
             min_bytes: 1,
             max_bytes: 1 << 20,
@@ -168,7 +167,7 @@ impl Member {
     }
 }
 
-/// How many batches are in these bytes, and the first offset.
+/// Returns the number of batches and the first offset.
 fn batches(records: Option<&Records>) -> (usize, i64) {
     let Some(Records::Memory(bytes)) = records else { panic!("no records") };
     let batches: Vec<_> = split_batches(Bytes::clone(bytes)).map(Result::unwrap).collect();
@@ -197,13 +196,13 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
     b.epoch -= 1;
     assert_eq!(b.say(b.epoch, 12, 29, ACCEPT).await, ErrorCode::None);
 
-    // Somebody waits, and gets what the other gives back.
+    // A waiting fetch gets the records that the other member releases.
     assert_eq!(a.say(a.epoch, 0, 4, ACCEPT).await, ErrorCode::None);
     let (waiting, released) =
         tokio::join!(b.get(100, &[]), async { a.say(a.epoch, 5, 6, RELEASE).await });
     assert_eq!((waiting, released), (vec![(5, 6, 2)], ErrorCode::None));
 
-    // A connection that ends gives back what its members have.
+    // Closing a connection releases the records of its members.
     let gone = std::mem::replace(&mut a.client, connect(&node));
     drop(gone);
     assert_eq!(b.get(100, &[(5, 6, ACCEPT)]).await, [(7, 11, 2)]);
@@ -211,7 +210,7 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
 
     let kept = persister::summarize(node.broker().share_context(), &key(topic_id)).await.unwrap();
     assert_eq!((kept.start_offset, kept.complete_count), (11, 18));
-    // Nobody is in the group any more, and who watches it sees what is left: the last record that was released.
+    // The group has no sessions left, and the lag is the one released record.
     let metrics = node.broker().metrics().scrape(Instant::now());
     let lag = r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 1"#;
     assert!(metrics.lines().any(|line| line == lag), "{metrics}");
@@ -225,7 +224,7 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
     node.stop().await;
 }
 
-/// The group, as something that has settings.
+/// The group's config resource type and name.
 const GROUP: (i8, &str) = (32, "g");
 
 async fn configure(client: &Client, (resource_type, name): (i8, &str), settings: &[(&str, &str)]) {

@@ -1,4 +1,4 @@
-//! The clients that were heard of, and the last that each has pushed. Pure: time is a parameter.
+//! The known client instances and their latest metrics. This code has no I/O, and the time is a parameter.
 
 use std::collections::BTreeMap;
 
@@ -22,15 +22,16 @@ const LIMITS: Limits = Limits {
     fix: "The metrics of some clients are missing. Subscribe to fewer with kafka-client-metrics.sh.",
 };
 
-/// Of one client's: nobody takes the room of all others.
+/// The limit for one client, so that it cannot use the space of all others.
 const CLIENT_BYTES_MAX: usize = LIMITS.bytes / 8;
 
-/// Who is not heard of for three intervals, and this at least, is gone.
+/// An instance expires after three push intervals without a request, but not before this time.
 const FORGOTTEN_AFTER_MS_MIN: i64 = 60_000;
 
 /// The minimum time between two searches for expired instances that new clients trigger.
 const EXPIRY_INTERVAL_MS: i64 = 1_000;
 
+/// All client instances, by instance id.
 #[derive(Debug)]
 pub struct Instances {
     by_id: FairCache<Uuid, Instance>,
@@ -53,10 +54,10 @@ struct Instance {
     samples: Samples,
 }
 
-/// What a client has said last. It may not say the same again before its interval is over.
+/// A client's last request. The client may not repeat it before its interval has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Nothing that counts: whatever it says next is fine.
+    /// Any request is allowed next.
     New,
     Subscribed {
         at_ms: i64,
@@ -64,7 +65,7 @@ enum Stage {
     Pushed {
         at_ms: i64,
     },
-    /// That there is nothing to follow.
+    /// The client has sent its terminating push.
     Terminated,
 }
 
@@ -90,11 +91,11 @@ impl Instances {
         }
     }
 
-    /// Whether a client may push now.
+    /// Checks whether a client may push now.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` without an id, or after it has said that it ends; `THROTTLING_QUOTA_EXCEEDED` before
-    /// its interval is over, unless it ends; `UNKNOWN_SUBSCRIPTION_ID` when it is asked for something else now.
+    /// `INVALID_REQUEST` without an id or after a terminating push, `THROTTLING_QUOTA_EXCEEDED` before the interval has
+    /// passed (unless terminating), `UNKNOWN_SUBSCRIPTION_ID` if the subscription has changed.
     pub(super) fn admit(
         &mut self,
         client: &Client,
@@ -116,7 +117,7 @@ impl Instances {
             _ => {}
         }
         if request.subscription_id != subscription.id {
-            // It will ask what it shall push.
+            // The client will request its subscription again.
             instance.stage = Stage::New;
             return Err(ErrorCode::UnknownSubscriptionId);
         }
@@ -127,9 +128,9 @@ impl Instances {
         Ok(())
     }
 
-    /// Keeps the metrics of a client that was admitted, if there is room for so many bytes.
+    /// Stores the metrics of an admitted client, if `bytes` fit.
     pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
-        // Whatever becomes of these, the earlier ones are not true any more.
+        // The previous samples are stale even if the new ones are dropped.
         self.set_samples(client, Samples::default(), 0, now_ms);
         if bytes > CLIENT_BYTES_MAX {
             tracing::warn!(
@@ -142,7 +143,7 @@ impl Instances {
         self.set_samples(client, samples, bytes, now_ms);
     }
 
-    /// Replaces the samples of a client, unless the cache has no room for `bytes`.
+    /// Replaces the samples of a client, unless the cache has no capacity for `bytes`.
     fn set_samples(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
         let (owner, id) = (&client.principal, &client.instance_id);
         // The stored names are those of the first request, and can be longer than those of `client`.
@@ -166,7 +167,7 @@ impl Instances {
         }
     }
 
-    /// The client, which is known from now on. A subscription that has changed begins anew.
+    /// Returns the client's instance, registering it if needed. A changed subscription resets its state.
     fn heard(
         &mut self,
         client: &Client,
@@ -180,7 +181,7 @@ impl Instances {
             None => self.register(client, subscription, now_ms)?,
         }
         if subscription.metrics.is_empty() {
-            // It pushes no others in their place: they would stand there for ever.
+            // No further push will replace these samples, so they would otherwise stay forever.
             self.set_samples(client, Samples::default(), 0, now_ms);
         }
         let instance = self.by_id.get_mut(owner, &id, now_ms).ok_or(ErrorCode::InvalidRequest)?;
@@ -235,7 +236,7 @@ impl Instance {
         for sample in self.samples.iter() {
             let mut labels: BTreeMap<&str, &str> = BTreeMap::new();
             labels.extend(sample.labels.iter().map(|label| (&*label.0, &*label.1)));
-            // Who it is stands above what it says of itself.
+            // The client's identity overrides labels of the same name that it has pushed.
             labels.insert("client_instance_id", &id);
             labels.insert("client_id", &self.client.id);
             labels.insert("client_software_name", &self.client.software_name);

@@ -1,30 +1,30 @@
-//! OpenTelemetry's `MetricsData`, as far as clients of Kafka fill it: gauges and sums with numbers.
+//! A decoder for the parts of OpenTelemetry's `MetricsData` that Kafka clients use: numeric gauges and sums.
 //!
-//! Histograms and summaries are passed over: no client sends them.
+//! Histograms and summaries are skipped, because no client sends them.
 //! Source: opentelemetry-proto, `metrics/v1/metrics.proto`.
 
 use std::sync::Arc;
 
 use broker_common::protobuf::{Value, fields};
 
-/// Of one client. What is beyond is not kept.
+/// The limit for one client. Further samples are dropped.
 const SAMPLES_MAX: usize = 10_000;
 
-/// Of one number, and of all numbers of a client together. They take a few bytes each in a message, and stand
-/// beside every number at `/metrics`.
+/// The label limit for one sample, and for a client's resource. Labels are small in a message, but are repeated on
+/// every sample in `/metrics`.
 const LABELS_MAX: usize = 100;
 
 /// The number of labels of all samples at which decoding stops. A label takes 8 bytes in a message and about 100 in
 /// memory. Samples with this many labels exceed the size that is kept for a client.
 const ALL_LABELS_MAX: usize = 150_000;
 
-/// What Kafka's names begin with; it would say nothing here.
+/// The prefix of Kafka's client metric names, which is removed.
 const PREFIX: &str = "org.apache.kafka.";
 
-/// Names and values.
+/// Label names and values.
 pub type Labels = Vec<(String, String)>;
 
-/// The numbers that a client has pushed.
+/// The samples that a client has pushed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Samples(Vec<Sample>);
 
@@ -32,13 +32,13 @@ pub struct Samples(Vec<Sample>);
 struct Sample {
     name: Arc<str>,
     kind: Kind,
-    /// What belongs to all metrics of the client, then what belongs to this number.
+    /// The resource labels, shared by all samples of the client.
     client: Arc<Labels>,
     labels: Labels,
     value: f64,
 }
 
-/// One number.
+/// One sample with all its labels.
 #[derive(Debug)]
 pub struct Shown<'a> {
     pub name: &'a str,
@@ -47,6 +47,7 @@ pub struct Shown<'a> {
     pub value: f64,
 }
 
+/// The Prometheus type of a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Gauge,
@@ -54,15 +55,17 @@ pub enum Kind {
 }
 
 impl Samples {
+    /// Returns the number of samples.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
+    /// Returns whether there are no samples.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// About what they take when they are shown, in bytes.
+    /// Returns the approximate exported size in bytes.
     pub fn size(&self) -> usize {
         let of = |labels: &Labels| -> usize {
             labels.iter().map(|(name, value)| 64 + name.len() + value.len()).sum()
@@ -72,6 +75,7 @@ impl Samples {
         sizes.sum()
     }
 
+    /// Returns all samples.
     pub fn iter(&self) -> impl Iterator<Item = Shown<'_>> {
         self.0.iter().map(|sample| Shown {
             name: &sample.name,
@@ -82,10 +86,13 @@ impl Samples {
     }
 }
 
-/// Why bytes are no `MetricsData`.
+/// The reason that bytes are not a valid `MetricsData`.
 type Malformed = &'static str;
 
-/// The numbers of a `MetricsData`.
+/// Decodes the samples of a `MetricsData`.
+///
+/// # Errors
+/// The bytes are not valid Protobuf.
 pub fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
     let (mut samples, mut label_count) = (Samples::default(), 0);
     for resource_metrics in messages(bytes, 1) {
@@ -112,7 +119,7 @@ fn read_metric(
     let name: Arc<str> = first(metric, 1)?.map(text).unwrap_or_default().into();
     for (field, counts) in [(GAUGE, false), (SUM, true)] {
         let Some(data) = first(metric, field)? else { continue };
-        // A sum may go down too.
+        // Only a monotonic sum is a counter.
         let kind = if counts && number(data, 3)? == Some(1) { Kind::Counter } else { Kind::Gauge };
         for point in messages(data, 1) {
             let point = point?;
@@ -128,14 +135,14 @@ fn read_metric(
     Ok(())
 }
 
-/// `as_double` or `as_int` of a point.
+/// Returns the `as_double` or `as_int` of a data point.
 fn value(point: &[u8]) -> Result<Option<f64>, Malformed> {
     let double = number(point, 4)?.map(f64::from_bits);
     let int = number(point, 6)?.map(|bits| bits.cast_signed() as f64);
     Ok(double.or(int))
 }
 
-/// The `KeyValue`s in a field, the first ones if there are too many.
+/// Returns the first [`LABELS_MAX`] `KeyValue`s of a field.
 fn labels(bytes: &[u8], field: u64) -> Result<Labels, Malformed> {
     let mut labels = Labels::new();
     for pair in messages(bytes, field).take(LABELS_MAX) {
@@ -148,7 +155,7 @@ fn labels(bytes: &[u8], field: u64) -> Result<Labels, Malformed> {
     Ok(labels)
 }
 
-/// Text, truth or a number; there are lists and maps too, which are no labels.
+/// Formats a string, boolean or number. Lists and maps cannot be labels.
 fn any_value(bytes: &[u8]) -> Result<Option<String>, Malformed> {
     let truth = number(bytes, 2)?.map(|value| (value == 1).to_string());
     let int = number(bytes, 3)?.map(|value| value.cast_signed().to_string());
@@ -181,12 +188,12 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The name under which `/metrics` has it: nobody can push what looks like the broker's own.
+/// Returns the name in `/metrics`. The prefix keeps clients from forging the broker's own metrics.
 pub fn shown_name(name: &str) -> String {
     format!("kafka_client_{}", allowed(name.strip_prefix(PREFIX).unwrap_or(name)))
 }
 
-/// What begins with two underscores is Prometheus' own: `__name__` would be another metric.
+/// Strips leading underscores, which Prometheus reserves: `__name__` would rename the metric.
 fn shown_label(name: &str) -> String {
     let name = allowed(name);
     let name = name.trim_start_matches('_');
@@ -197,7 +204,7 @@ fn shown_label(name: &str) -> String {
     }
 }
 
-/// Prometheus' names have ASCII letters, digits and underscores.
+/// Replaces everything except ASCII letters and digits with underscores, as Prometheus requires.
 fn allowed(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }

@@ -1,4 +1,4 @@
-//! Which metrics a client is asked for: all subscriptions of the cluster that match it, together.
+//! Computes a client's subscription: the union of all matching client metrics configs.
 
 use std::collections::BTreeSet;
 
@@ -9,22 +9,23 @@ use protocol_codec::records::crc32c;
 
 use super::Client;
 
-/// How often clients push that nobody has said it of, and ask whether there is something to push.
+/// The push interval if none is configured. Clients without a subscription poll for one at this interval.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
 
-/// All metrics there are.
+/// The wildcard for all metrics.
 const ALL: &str = "*";
 
+/// The metrics that one client must push, and how often.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
-    /// Another one whenever anything in it is another.
+    /// Changes whenever the metrics or the interval change.
     pub id: i32,
-    /// Prefixes of names; `*` alone for all; none: nothing is to be pushed.
+    /// Metric name prefixes: only `*` for all metrics, empty for none.
     pub metrics: Vec<StrBytes>,
     pub interval_ms: i32,
 }
 
-/// What the client is asked for.
+/// Returns the subscription for `client`.
 pub fn of(configs: &ConfigsImage, client: &Client) -> Subscription {
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), DEFAULT_INTERVAL_MS);
     let subscriptions = configs
@@ -52,7 +53,7 @@ fn list<'a>(configs: &'a ResourceConfigs, name: &str) -> impl Iterator<Item = &'
     text.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 
-/// Whether every condition of the subscription holds. An expression that cannot be read holds of nobody.
+/// Returns whether every condition of the subscription holds. An invalid expression matches no client.
 fn matches(subscription: &ResourceConfigs, client: &Client) -> bool {
     let holds = |condition: &str| {
         let Some((selector, expression)) = condition.split_once('=') else { return false };

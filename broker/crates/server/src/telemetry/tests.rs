@@ -1,4 +1,4 @@
-//! What clients push, by hand: what is shown of it, and what it may cost.
+//! Tests with hand-encoded pushes: the exported samples and the limits.
 
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
@@ -8,7 +8,7 @@ use protocol_codec::{ErrorCode, Uuid};
 use super::subscription::Subscription;
 use super::{Client, Telemetry};
 
-/// A message within one.
+/// Encodes a length-delimited field.
 fn field(number: u8, message: &[u8]) -> Vec<u8> {
     let mut bytes = vec![number << 3 | 2];
     let mut length = message.len();
@@ -24,7 +24,7 @@ fn attribute(name: &str, value: &str) -> Vec<u8> {
     field(1, &[field(1, name.as_bytes()), field(2, &field(1, value.as_bytes()))].concat())
 }
 
-/// OpenTelemetry's `MetricsData`: gauges of a client with these attributes.
+/// Encodes a `MetricsData` with `count` gauge samples and these resource attributes.
 fn gauges(attributes: &[u8], count: usize) -> Vec<u8> {
     let point = [&[4 << 3 | 1], &1.5_f64.to_le_bytes()[..]].concat();
     let metric = [field(1, b"a"), field(5, &field(1, &point).repeat(count))].concat();
@@ -63,7 +63,7 @@ fn push(
     telemetry.push(&client(), subscription, &request, 1 << 20, now_ms)
 }
 
-/// The samples that are shown.
+/// Returns the exported client samples.
 fn shown(telemetry: &Telemetry, now_ms: i64) -> Vec<String> {
     let mut out = Exposition::default();
     telemetry.collect(now_ms, &mut out);
@@ -80,7 +80,7 @@ fn a_client_says_so_much_of_itself_and_no_more() {
     assert_eq!(samples.len(), 1);
     assert_eq!(samples[0].matches("=\"x\"").count(), 100, "{samples:?}");
 
-    // Each of these numbers would be shown with all of this: nobody has room for that.
+    // Every sample would repeat this label, which exceeds the limit for one client.
     let large = attribute("large", &"x".repeat(10_000));
     push(&telemetry, &asked_for(&["*"], 1), gauges(&large, 2_000), 1_000).unwrap();
     assert_eq!(
@@ -113,7 +113,7 @@ fn nothing_is_shown_that_nobody_asks_for() {
     push(&telemetry, &asked, gauges(&[], 3), 0).unwrap();
     assert_eq!(shown(&telemetry, 0).len(), 3);
 
-    // The subscription is deleted; the client hears of it when it pushes next.
+    // The subscription is deleted, and the client learns of it at its next push.
     push(&telemetry, &ended, Vec::new(), 1_000).unwrap();
     assert_eq!(shown(&telemetry, 1_000), Vec::<String>::new());
     push(&telemetry, &ended, gauges(&[], 3), 2_000).unwrap();

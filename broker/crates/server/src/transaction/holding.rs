@@ -1,8 +1,8 @@
-//! Who keeps others waiting by an open transaction: clients see nothing but empty answers, so the log says
-//! for whom they wait, and until when.
+//! Reports consumers that an open transaction blocks. They see only empty responses, so the broker logs which
+//! transaction they wait for and when it times out.
 //!
-//! - [`groups`]: groups that are kept from their offsets
-//! - [`readers`]: consumers with `read_committed` that are kept from records
+//! - [`groups`]: groups that cannot fetch stable offsets
+//! - [`readers`]: `read_committed` consumers that wait at the last stable offset
 
 pub mod groups;
 pub mod readers;
@@ -15,7 +15,7 @@ use protocol_codec::messages::{describe_transactions, list_transactions};
 use crate::links::link;
 use crate::transaction::context::TransactionContext;
 
-/// All who wait.
+/// The groups and partitions that open transactions are blocking.
 #[derive(Debug, Default)]
 pub struct HeldBack {
     groups: groups::Waiting,
@@ -23,12 +23,13 @@ pub struct HeldBack {
 }
 
 impl HeldBack {
+    /// Returns the partitions with blocked `read_committed` consumers.
     pub fn readers(&self) -> &readers::Standing {
         &self.readers
     }
 }
 
-/// The coordinators of all transactions: any of them may have a producer's.
+/// The transaction coordinators of all brokers. A producer ID alone does not identify its coordinator.
 struct Coordinators {
     local: TransactionCoordinator,
     remote: Vec<Client>,
@@ -40,7 +41,7 @@ fn coordinators(context: &TransactionContext) -> Coordinators {
     Coordinators { local: context.transactions.clone(), remote }
 }
 
-/// The transaction of a producer, as its coordinator describes it.
+/// Finds and describes a producer's transaction.
 async fn transaction_of(
     coordinators: &Coordinators,
     producer_id: i64,
@@ -76,7 +77,7 @@ async fn ask(client: &Client, producer_id: i64) -> Option<describe_transactions:
     client.call(0, &describe).await.ok()?.transaction_states.pop()
 }
 
-/// Seconds until a coordinator aborts a transaction.
+/// Returns the seconds until the coordinator aborts a transaction.
 fn seconds_left(open: &describe_transactions::TransactionState, now_ms: i64, grace_ms: i64) -> i64 {
     let timeout_ms = i64::from(open.transaction_timeout_ms).saturating_add(grace_ms);
     let left_ms = open.transaction_start_time_ms.saturating_add(timeout_ms) - now_ms;

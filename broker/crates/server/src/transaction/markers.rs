@@ -1,12 +1,11 @@
-//! Telling all partitions of a transaction how it has ended: their leaders write a marker.
+//! Sends a transaction's markers to the leaders of its partitions.
 //!
-//! A marker is repeated until the leader has it, for as long as this broker coordinates the
-//! transactional id; a second one changes nothing. A partition that is gone needs none, and one that
-//! knows a newer producer or coordinator has its marker already.
+//! A marker is retried until the leader has it or this broker stops coordinating the transactional ID. Duplicates are
+//! harmless. A deleted partition needs no marker, and one with a newer producer or coordinator epoch already has it.
 //!
-//! A request can arrive arbitrarily late or twice, when the producer's next transaction has the same epochs.
-//! Each attempt therefore carries a [`MarkerFence`], which lets the leader reject it once a later attempt
-//! has succeeded. That requires the attempts for a transactional ID to be made one at a time ([`turns`]).
+//! A request can arrive arbitrarily late or twice, when the producer's next transaction has the same epochs. Each
+//! attempt therefore carries a [`MarkerFence`], which lets the leader reject it once a later attempt has succeeded.
+//! That requires the attempts for a transactional ID to be made one at a time ([`queue`]).
 
 mod turns;
 
@@ -41,12 +40,12 @@ use crate::links::{Place, ask_leader};
 use crate::replication::{Leadership, Lookup, Partition};
 use crate::transaction::context::TransactionContext;
 
-/// Before a leader is told again that could not be reached, or could not write: the first pause ...
+/// The initial backoff after a leader was unreachable or could not write.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// ... which doubles up to this.
+/// The backoff doubles up to this limit.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The version in which brokers of one release tell each other.
+/// The WriteTxnMarkers version between brokers.
 const VERSION: i16 = 2;
 
 /// The next [`MarkerAttempt::sequence`] of this process.
@@ -55,7 +54,7 @@ static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 /// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
 pub type Destination = (Place, Option<MarkerFence>);
 
-/// Does what the coordinator orders, until it stops. To be spawned once.
+/// Runs the coordinator's marker tasks until it stops. Spawn it once.
 pub async fn run(context: Arc<TransactionContext>) {
     let turns = Arc::new(Mutex::new(Turns::default()));
     loop {
@@ -63,7 +62,7 @@ pub async fn run(context: Arc<TransactionContext>) {
         if orders.is_empty() {
             return;
         }
-        // As many at a time as there are transactions that end.
+        // Different transactional IDs run concurrently, without a limit.
         for ordered in orders {
             let first = turns.lock().begin(ordered);
             if let Some(first) = first {
@@ -73,7 +72,7 @@ pub async fn run(context: Arc<TransactionContext>) {
     }
 }
 
-/// Does what is ordered for a transactional id, one after the other.
+/// Runs the marker tasks of one transactional ID sequentially.
 async fn tell_in_turn(
     context: Arc<TransactionContext>,
     turns: Arc<Mutex<Turns>>,
@@ -88,7 +87,7 @@ async fn tell_in_turn(
     }
 }
 
-/// Does something again until it ends without a panic, or nobody wants it any more.
+/// Repeats a task until it finishes without a panic or becomes obsolete.
 async fn until_done<F>(task: impl Fn() -> F, is_wanted: impl Fn() -> bool)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -131,7 +130,7 @@ async fn tell(context: Arc<TransactionContext>, ordered: Ordered<Markers>) {
     context.transactions.tell(partition, shard, Event::Finished { transactional_id, producer });
 }
 
-/// Tells each leader once; gives back the partitions that still lack their marker.
+/// Makes one attempt per leader and returns the partitions that still need their marker.
 async fn tell_leaders(
     context: &Arc<TransactionContext>,
     end: EndTransaction,
@@ -190,7 +189,7 @@ pub(crate) fn marker_target(
     Some((partition.leader, target))
 }
 
-/// Whether a partition that answers so needs no marker of this transaction any more.
+/// Returns whether this result means that the partition needs no further attempt.
 pub(crate) fn needs_no_marker(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -198,7 +197,7 @@ pub(crate) fn needs_no_marker(error: ErrorCode) -> bool {
     )
 }
 
-/// Has another broker write markers; one error for each partition.
+/// Sends WriteTxnMarkers to another broker and returns one error code per partition.
 async fn send(
     context: &TransactionContext,
     leader: i32,
@@ -273,14 +272,13 @@ pub fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
     }
 }
 
-/// Writes markers into partitions that are led here, and waits until they are committed; one error for
-/// each partition.
+/// Writes markers to local partitions and waits until they are committed. Returns one error code per partition.
 pub async fn write(
     context: &TransactionContext,
     end: &EndTransaction,
     destinations: &[Destination],
 ) -> Vec<ErrorCode> {
-    // All are written before one is waited for.
+    // Start all writes before waiting for any of them.
     let begin = |(place, fence): &Destination| {
         begin_write(context, &EndTransaction { fence: *fence, ..*end }, place)
     };
@@ -304,10 +302,10 @@ pub async fn write(
     errors
 }
 
-/// A marker on its way to the disks.
+/// A marker that waits to be committed.
 enum Writing {
     Log(oneshot::Receiver<ErrorCode>),
-    /// In a partition of committed offsets, which count from then on.
+    /// A marker in `__consumer_offsets`, which goes through the group coordinator.
     Offsets(oneshot::Receiver<Reply<Answer>>),
 }
 
@@ -352,7 +350,7 @@ fn begin_write(
     }
     let (log, leadership) = log_for_marker(partition, context.node.epoch.get(), end)?;
     if **topic == *OFFSETS_TOPIC {
-        // The shard that this would end is loaded anew: what is known to be refused does not get there.
+        // A rejected write would reload the shard, so check the marker against the log first.
         log.check_end_transaction(end).map_err(|error| error.error_code())?;
         let waiter = context.groups.end_transaction(*index, *end).map_err(as_leader)?;
         return Ok(Writing::Offsets(waiter));
@@ -378,7 +376,7 @@ fn begin_write(
     Ok(Writing::Log(committed))
 }
 
-/// A coordinator's error as that of the leader that it is.
+/// Maps a group coordinator error to the equivalent partition leader error.
 fn as_leader(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,

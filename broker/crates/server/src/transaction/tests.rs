@@ -1,4 +1,4 @@
-//! Asked over the network: what the configuration changes, and the offsets of a fenced producer.
+//! Wire-level tests of the transaction configs and of a fenced producer's offsets.
 
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
@@ -42,7 +42,7 @@ async fn the_topic_is_made_and_timeouts_are_allowed_as_configured() {
     let answer = client.call(5, &init).await.unwrap();
     assert_eq!(answer.error_code, ErrorCode::InvalidTransactionTimeout.code());
     init.transaction_timeout_ms = 5_000;
-    // The only replica is enough, whatever `transaction.state.log.min.isr` asks for.
+    // A single replica is enough, regardless of `transaction.state.log.min.isr`.
     assert_eq!(client.call(5, &init).await.unwrap().error_code, 0);
     node.stop().await;
 }

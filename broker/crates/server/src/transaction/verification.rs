@@ -1,11 +1,11 @@
-//! What the leaders of partitions ask of coordinators, before the first batch of a transaction is appended
-//! (KIP-890): in this process, or by AddPartitionsToTxn 5 of another broker.
+//! Verifies or adds a partition at the transaction coordinator before the leader appends a transaction's first batch
+//! (KIP-890). A remote coordinator is reached with AddPartitionsToTxn version 5.
 //!
-//! A client of Produce 11 has added the partition itself, so the leader only makes sure of it. From
-//! Produce 12 and TxnOffsetCommit 5 on that is left to the leader.
+//! Up to Produce version 11 the client adds the partition, and the leader only verifies it. From Produce 12 and
+//! TxnOffsetCommit 5 on, the leader adds it.
 //!
-//! All that leaders of one broker ask of another goes over one connection, whose answers come in order. So
-//! nobody waits at its far end: who has to ask again does so from here.
+//! All requests to one broker share a connection with ordered responses. The remote coordinator therefore never waits,
+//! and the leader does the retries.
 
 use std::time::Duration;
 
@@ -25,30 +25,30 @@ use tokio::time::{Instant, sleep};
 use crate::links::ask_leader;
 use crate::transaction::context::TransactionContext;
 
-/// The version in which brokers of one release ask each other.
+/// The AddPartitionsToTxn version between brokers.
 const VERSION: i16 = 5;
 
-/// Before a coordinator is asked again: the first pause ...
+/// The initial backoff before a retry.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// ... which doubles up to this.
+/// The backoff doubles up to this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// How often a coordinator is asked for one request, if the producer ends a transaction here each time
-/// before what it has sent can be taken.
+/// The maximum number of verifications per request. Another is needed when a marker arrives between the verification
+/// and the append.
 pub const ASKED_MAX: usize = 5;
 
-/// An API by which clients write in transactions: what they know, by its versions.
+/// The version thresholds of an API that writes in transactions.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionalApi {
-    /// From this one on, they leave it to the leader to add partitions.
+    /// The first version in which the leader adds partitions for the client.
     pub adds_from: i16,
-    /// The first one with TRANSACTION_ABORTABLE.
+    /// The first version with `TRANSACTION_ABORTABLE`.
     pub abortable_from: i16,
 }
 
 impl TransactionalApi {
-    /// What is known of a transaction before anybody has asked: a client that adds partitions itself is
-    /// believed, if the configuration says so.
+    /// Returns a request's initial verification state. The config can disable verification for clients that add
+    /// partitions themselves.
     pub fn unasked(self, version: i16, config: &BrokerConfig) -> Verification {
         if version >= self.adds_from || config.transactions.partition_verification {
             Verification::Missing
@@ -57,12 +57,12 @@ impl TransactionalApi {
         }
     }
 
-    /// What its coordinator is asked for a client.
+    /// Returns the check that a request of this version needs.
     pub fn question(self, version: i16) -> Question {
         if version >= self.adds_from { Question::Add } else { Question::Verify }
     }
 
-    /// What a client hears whose transaction lacks the partition.
+    /// Returns the error for a partition that is not in the client's transaction.
     pub fn not_in_transaction(self, version: i16) -> ErrorCode {
         if version >= self.abortable_from {
             ErrorCode::TransactionAbortable
@@ -72,17 +72,19 @@ impl TransactionalApi {
     }
 }
 
-/// What is asked.
+/// The operation that a leader requests from the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Whether the partitions belong to the producer's transaction.
+    /// Checks that the partitions are in the producer's transaction.
     Verify,
-    /// To have them belong to it.
+    /// Adds the partitions to the transaction.
     Add,
 }
 
-/// Asks the coordinator, for as long as requests wait there at most. Gives the partitions that do not belong
-/// to a transaction of the producer.
+/// Verifies or adds partitions at the coordinator, with retries. Returns those that are not in the transaction.
+///
+/// # Errors
+/// The producer is unknown or fenced, or the coordinator is unavailable or still busy after the timeout.
 pub async fn ask(
     context: &TransactionContext,
     question: Question,
@@ -92,7 +94,7 @@ pub async fn ask(
     let attempt = || ask_once(context, question, asked.clone());
     let answer = retry(config, attempt, |error| passes(context, &asked, error)).await;
     answer.map_err(|error| match error {
-        // It may go on with a new epoch.
+        // Unlike `PRODUCER_FENCED`, this error lets the producer recover with a new epoch.
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         error => error,
     })
@@ -117,8 +119,8 @@ async fn retry<F: Future<Output = Result<Partitions, ErrorCode>>>(
     }
 }
 
-/// Whether the coordinator will soon say something else: it is finishing the last transaction, or has yet to
-/// hear of a new topic that is known here.
+/// Returns whether the error is transient: the previous transaction is completing, or the coordinator's metadata lacks
+/// a new topic.
 fn passes(context: &TransactionContext, asked: &Add, error: ErrorCode) -> bool {
     let image = context.node.image();
     let is_known = |topic: &StrBytes| image.topics.by_name(topic).is_some();
@@ -145,7 +147,7 @@ async fn ask_once(
             // Waiting in the coordinator could exceed the timeout of the caller's retry loop.
             Question::Add => added(context.transactions.add_now(asked).await),
         },
-        // As Kafka does: what cannot be verified is taken.
+        // As in Kafka, a write that cannot be verified is accepted.
         Some(leader) if question == Question::Verify && !verifies(context, leader) => {
             Ok(Partitions::new())
         }
@@ -158,14 +160,17 @@ async fn ask_once(
     }
 }
 
-/// Whether a broker can be asked at all: one that is yet to be upgraded may be too old.
+/// Returns whether a broker supports verification. It may not during a rolling upgrade.
 fn verifies(context: &TransactionContext, id: i32) -> bool {
     let image = context.node.image();
     let registration = image.brokers.get(id);
     registration.is_none_or(|of| of.features.iter().any(|one| *one.name == *TRANSACTION_VERSION))
 }
 
-/// What the coordinator of this broker says to a leader elsewhere.
+/// Handles a remote leader's request at the local coordinator. Returns the partitions that are not in the transaction.
+///
+/// # Errors
+/// The producer is unknown or fenced, or the coordinator is busy or unavailable.
 pub async fn answer(
     context: &TransactionContext,
     question: Question,
@@ -196,7 +201,7 @@ fn request(question: Question, asked: &Add) -> Request {
     Request { transactions: vec![transaction], ..Default::default() }
 }
 
-/// Of what was asked, all that the answer does not confirm.
+/// Returns the requested partitions that the response does not confirm.
 fn missing(mut asked: Partitions, answer: Response) -> Result<Partitions, ErrorCode> {
     let error = |code| match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(true),
@@ -211,7 +216,7 @@ fn missing(mut asked: Partitions, answer: Response) -> Result<Partitions, ErrorC
             match error(result.partition_error_code) {
                 Ok(true) => _ = partitions.remove(&result.partition_index),
                 Ok(false) => {}
-                // Because of another partition, which says why.
+                // Another partition has the actual error.
                 Err(ErrorCode::OperationNotAttempted) => is_untried = true,
                 Err(error) => return Err(error),
             }
@@ -235,7 +240,7 @@ mod tests {
     use super::*;
     use broker_config::Sources;
 
-    /// The answer for a partition of each topic.
+    /// Builds a response with one partition per topic.
     fn answer(errors: &[(&'static str, ErrorCode)]) -> Response {
         let of_topic = |(name, error): &(&'static str, ErrorCode)| AddPartitionsToTxnTopicResult {
             name: (*name).into(),

@@ -1,9 +1,9 @@
-//! The beginning of an encrypted connection, at either end.
+//! The client and server sides of the TLS handshake.
 //!
-//! A stranger can make us keep little and work little: nothing is kept before his first bytes come, what he
-//! sends is bounded, and so is the time that we wait for him. Time that he waits for us does not count, or a
-//! storm of clients that come back would never end. Handshakes cost as much as thousands of requests: of each
-//! listener a few go on at once and the others wait in order, so that connections which are served go on.
+//! An unauthenticated peer can use only bounded resources: no session is allocated before its first bytes, and both its
+//! bytes and its time are limited. Time spent waiting for this node does not count, or a reconnect storm would never
+//! end. A handshake costs as much as thousands of requests, so each listener runs only a few at a time and queues the
+//! rest, which keeps established connections responsive.
 
 use std::io;
 use std::sync::Arc;
@@ -25,17 +25,16 @@ use crate::foreign;
 use crate::foreign::Foreign;
 use crate::strangers::{PATIENCE, Patience};
 
-/// A step of the handshake is read in pieces of this size: most are smaller.
+/// The read size during the handshake. Most flights are smaller.
 const READ_BYTES: usize = 4 << 10;
 
-/// What a peer may send before the handshake is over: more than ten certificates that were signed by RSA
-/// keys of 4096 bits.
+/// The maximum bytes from a peer during the handshake, enough for more than ten RSA-4096 certificates.
 const SENT_BYTES_MAX: usize = 64 << 10;
 
-/// How long a peer that is refused may take to hear of it.
+/// How long to wait for a rejected peer to read the alert.
 const PARTING_TIME: Duration = Duration::from_secs(1);
 
-/// Why there is no encrypted connection.
+/// The reason why a TLS handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     #[error("{}", .0.advice())]
@@ -46,7 +45,7 @@ pub enum HandshakeError {
     Late,
     #[error("the TLS handshake is longer than {SENT_BYTES_MAX} bytes")]
     TooLong,
-    /// In a sentence for the operator.
+    /// Holds a description for the operator.
     #[error("SSL handshake failed: {0}")]
     Refused(String),
     #[error(transparent)]
@@ -56,8 +55,7 @@ pub enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Whether what the peer has done or shown is refused. Load balancers look whether somebody listens, and
-    /// are gone: that is nothing.
+    /// Returns whether the peer was rejected, as opposed to just disconnecting like a load balancer's health check.
     pub fn is_of_peer(&self) -> bool {
         match self {
             Self::Closed | Self::Io(_) => false,
@@ -70,12 +68,12 @@ impl HandshakeError {
     }
 }
 
-/// The handshakes of one listener that go on at once.
+/// Limits the concurrent handshakes of one listener.
 #[derive(Debug)]
 pub struct Handshakes(Semaphore);
 
 impl Default for Handshakes {
-    /// Half of the processors, for the work of handshakes.
+    /// Allows handshakes to use half of the CPU cores.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Semaphore::new(processors.div_ceil(2)))
@@ -83,7 +81,7 @@ impl Default for Handshakes {
 }
 
 impl Handshakes {
-    /// Has all that come wait until this is dropped.
+    /// Blocks all handshakes until the permit is dropped.
     #[cfg(test)]
     pub(super) fn take_all(&self) -> tokio::sync::SemaphorePermit<'_> {
         let all = u32::try_from(self.0.available_permits()).unwrap();
@@ -92,7 +90,10 @@ impl Handshakes {
 }
 
 impl TlsStream {
-    /// Lets a client in. What he takes of `patience` he does not have for what comes next.
+    /// Performs the server handshake. The time spent waiting for the client is deducted from `auth_deadline`.
+    ///
+    /// # Errors
+    /// The handshake fails or times out, or the client does not use TLS.
     pub async fn accept(
         socket: TcpStream,
         config: impl FnOnce() -> Arc<ServerConfig>,
@@ -100,7 +101,7 @@ impl TlsStream {
         patience: &mut Patience,
     ) -> Result<Self, HandshakeError> {
         wait(patience, socket.readable()).await?;
-        // What it costs to keep a session is spent on those who say something.
+        // Allocate the session only after the client has sent something.
         let session = UnbufferedServerConnection::new(config()).map_err(io::Error::other)?;
         let mut stream = Self::new(socket, Session::Server(session));
         stream.receive(patience).await?;
@@ -114,7 +115,10 @@ impl TlsStream {
         Ok(stream)
     }
 
-    /// Connects to a server that is to prove that it has this name.
+    /// Performs the client handshake with a server whose certificate must match `name`.
+    ///
+    /// # Errors
+    /// The handshake fails or times out.
     pub async fn connect(
         socket: TcpStream,
         config: Arc<ClientConfig>,
@@ -126,7 +130,7 @@ impl TlsStream {
         Ok(stream)
     }
 
-    /// The certificate that the peer has shown and those above it; empty if it showed none.
+    /// Returns the peer's certificate chain, which is empty if it sent none.
     pub fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         self.session.peer_certificates()
     }
@@ -139,7 +143,7 @@ impl TlsStream {
         let mut sent = self.received.len();
         loop {
             let went_on = {
-                // It is never closed, and an error would let everybody in at once: no harm.
+                // The semaphore is never closed. If it were, handshakes would merely be unlimited.
                 let _turn = match handshakes {
                     Some(handshakes) => handshakes.0.acquire().await.ok(),
                     None => None,
@@ -167,20 +171,21 @@ impl TlsStream {
         }
     }
 
-    /// Lets the peer hear why: closing a socket from which not all was read takes back what was sent.
+    /// Drains the socket so that the peer gets the alert. Closing with unread data would reset the connection and
+    /// discard it.
     async fn part(&mut self) {
         let listen = async {
             self.socket.shutdown().await?;
-            // Not within the future, which every connection has to keep room for.
+            // Allocate on the heap, because an array would enlarge the future of every connection.
             let mut rest = vec![0; READ_BYTES];
             while self.socket.read(&mut rest).await? > 0 {}
             io::Result::Ok(())
         };
-        // He may have gone already.
+        // The peer may already have disconnected.
         let _ended = timeout(PARTING_TIME, listen).await;
     }
 
-    /// Does what follows from what has come.
+    /// Processes the received handshake bytes.
     fn go_on(&mut self) -> io::Result<()> {
         let mut received = std::mem::take(&mut self.received);
         if matches!(self.session, Session::Server(_)) {

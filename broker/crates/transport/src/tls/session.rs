@@ -1,5 +1,4 @@
-//! One step of a TLS session: `rustls` is shown what has come, and says what follows from it. It does no I/O
-//! and keeps no buffers.
+//! A thin wrapper around the unbuffered state machine of `rustls`. It does no I/O and owns no buffers.
 
 use std::io;
 
@@ -10,52 +9,51 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
 use tokio::io::ReadBuf;
 
-/// Either end of a connection.
+/// The client or server side of a TLS connection.
 pub(super) enum Session {
     Client(UnbufferedClientConnection),
     Server(UnbufferedServerConnection),
 }
 
-/// Where decrypted bytes go: into the reader's buffer as long as it has room, and then to what is kept for
-/// him.
+/// The destination of plaintext: the reader's buffer until it is full, and then an overflow buffer.
 pub(super) struct Opened<'a, 'b> {
     pub(super) into: &'a mut ReadBuf<'b>,
     pub(super) rest: &'a mut BytesMut,
 }
 
-/// What is to be sent as soon as the session can.
+/// The data to send once the session is writable.
 #[derive(Clone, Copy)]
 pub(super) enum Outgoing<'a> {
     Nothing,
     Data(&'a [u8]),
-    /// That nothing more comes.
+    /// A `close_notify` alert.
     Goodbye,
 }
 
-/// What a step has done.
+/// The action that one step performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Did {
-    /// Bytes of the peer were decrypted.
+    /// Application data was decrypted.
     Open,
-    /// A message of the protocol itself waits to be sent.
+    /// A protocol message was queued.
     Queue,
-    /// What is [`Outgoing`] was encrypted, into so many bytes.
+    /// The [`Outgoing`] data was encrypted into this many bytes.
     Seal(usize),
-    /// Nothing: more has to come first.
+    /// More input is needed.
     Nothing,
-    /// The peer has said that nothing more comes.
+    /// The peer sent `close_notify`.
     End,
 }
 
-/// How many of the bytes that it was shown are done with, and what it did.
+/// The result of one step: the number of input bytes consumed, and the action.
 pub(super) struct Step {
     pub(super) used: usize,
     pub(super) did: io::Result<Did>,
 }
 
 impl Session {
-    /// Goes on by what has come and is not done with. `queued` gets messages of the protocol itself, and
-    /// `sealed` what is outgoing.
+    /// Advances the session with the unconsumed input. Protocol messages go to `queued`, and the encrypted `outgoing`
+    /// data to `ciphertext`.
     pub(super) fn step(
         &mut self,
         received: &mut [u8],
@@ -83,7 +81,7 @@ impl Session {
         }
     }
 
-    /// The peer's certificate and those above it; empty if it showed none.
+    /// Returns the peer's certificate chain, which is empty if it sent none.
     pub(super) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         let certificates = match self {
             Self::Client(client) => client.peer_certificates(),
@@ -123,7 +121,7 @@ fn follow<Data>(
             encode(queued, |buffer| message.encode(buffer)).map(|()| Did::Queue)
         }
         ConnectionState::TransmitTlsData(transmit) => {
-            // It waits in `queued`, before whatever is sent next.
+            // The message is already in `queued`, ahead of any later data.
             transmit.done();
             Ok(Did::Queue)
         }
@@ -144,7 +142,7 @@ fn encrypted(written: Result<usize, EncryptError>) -> io::Result<Did> {
     written.map(Did::Seal).map_err(io::Error::other)
 }
 
-/// Adds a message to what waits, which first has to say how long it is.
+/// Appends a message to `queued`. A first call with an empty buffer determines its size.
 fn encode(
     queued: &mut BytesMut,
     mut message: impl FnMut(&mut [u8]) -> Result<usize, EncodeError>,

@@ -1,4 +1,4 @@
-//! Both ends of a connection against each other, and what strangers do instead of a handshake.
+//! Tests of the TLS stream and of invalid handshakes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use crate::output::Output;
 use crate::strangers::Patience;
 use crate::stream::Transport;
 
-/// Configurations that trust each other.
+/// Returns a server config and a client config that trusts it.
 fn configs(version: &'static SupportedProtocolVersion) -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     configured(version, false)
 }
 
-/// The client has no certificate, and may be asked for one.
+/// Returns configs in which the client has no certificate. The server can require one.
 fn configured(
     version: &'static SupportedProtocolVersion,
     is_asked: bool,
@@ -59,7 +59,7 @@ async fn sockets() -> (TcpStream, TcpStream) {
     (client.unwrap(), server.unwrap().0)
 }
 
-/// Lets somebody in who has all his time.
+/// Accepts a connection with a fresh authentication deadline.
 async fn accept(
     server: TcpStream,
     config: Arc<ServerConfig>,
@@ -68,7 +68,7 @@ async fn accept(
     TlsStream::accept(server, || config, handshakes, &mut Patience::default()).await
 }
 
-/// A client and a server that have shaken hands.
+/// Returns a client and a server that have completed the handshake.
 async fn pair(version: &'static SupportedProtocolVersion) -> (Transport, Transport) {
     let ((server_config, client_config), (client, server)) = (configs(version), sockets().await);
     let name = ServerName::try_from("localhost").unwrap();
@@ -101,7 +101,7 @@ async fn what_is_sent_arrives_in_either_direction() {
             assert!(received == sent, "{len} bytes to the server");
             received.fill(0);
             tokio::join!(send(sent.clone(), &mut server), async {
-                // Records are longer than the room that there is for them.
+                // The records are larger than the read buffer.
                 for piece in received.chunks_mut(1000) {
                     client.read_exact(piece).await.unwrap();
                 }
@@ -142,7 +142,7 @@ async fn a_changed_record_is_refused() {
     assert!(error.to_string().contains("decrypt"), "{error}");
 }
 
-/// What becomes of somebody who connects and sends these bytes.
+/// Returns the handshake error for a client that sends `first`.
 async fn meet(first: &[u8]) -> (HandshakeError, TcpStream) {
     let ((config, _), (mut client, server)) = (configs(&TLS13), sockets().await);
     client.write_all(first).await.unwrap();
@@ -165,7 +165,7 @@ async fn strangers_are_told_apart() {
     assert_eq!(client.read_u8().await.unwrap(), 21, "expected an alert record");
 }
 
-/// With TLS 1.3 a client sends requests before it hears that it should have shown a certificate.
+/// With TLS 1.3, a client sends requests before it learns that a certificate was required.
 #[tokio::test]
 async fn who_is_refused_hears_why_whatever_he_has_sent() {
     let ((server_config, client_config), (client, server)) =
@@ -186,7 +186,7 @@ async fn who_is_refused_hears_why_whatever_he_has_sent() {
 
 #[tokio::test]
 async fn an_endless_handshake_is_not_kept() {
-    // A ClientHello of 16 MiB less a byte, in records.
+    // A ClientHello of 16 MiB minus one byte, split into records.
     let mut endless = vec![0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff];
     endless.resize(5 + (16 << 10), 0);
     let record = [&[0x16, 3, 1, 0x40, 0][..], &[0; 16 << 10]].concat();
@@ -202,7 +202,7 @@ async fn only_the_time_that_the_client_takes_counts() {
     let ((server_config, client_config), (mut client, server)) = (configs(&TLS13), sockets().await);
     let handshakes = Handshakes::default();
     let name = ServerName::try_from("localhost").unwrap();
-    // He says hello and nothing more, so the handshake ends once it is his turn.
+    // The client sends a ClientHello and closes, so the handshake ends as soon as the server waits for it.
     let mut hello = Vec::new();
     rustls::ClientConnection::new(client_config, name).unwrap().write_tls(&mut hello).unwrap();
     client.write_all(&hello).await.unwrap();
@@ -220,7 +220,7 @@ async fn only_the_time_that_the_client_takes_counts() {
     let refused = accept(server, config, &handshakes).await;
     assert!(matches!(refused, Err(HandshakeError::Late)));
 
-    // What he takes for it he does not have for saying who he is.
+    // Time spent in the handshake is deducted from the time left for SASL.
     let ((config, _), (slow, server)) = (configs(&TLS13), sockets().await);
     let mut patience = Patience::default();
     let accepted = TlsStream::accept(server, || config, &handshakes, &mut patience);

@@ -1,4 +1,4 @@
-//! What people get wrong, and what they are told.
+//! Tests the explanations for common ACL mistakes.
 
 use clap::Parser as _;
 use controller::acl::{DENY, OPERATIONS, RESOURCE_TYPES};
@@ -6,7 +6,7 @@ use controller::acl::{DENY, OPERATIONS, RESOURCE_TYPES};
 use super::*;
 use crate::cli::Cli;
 
-/// `alice allow READ TOPIC orders`, with ` prefixed` and ` from HOST` behind it.
+/// Parses `alice allow READ TOPIC orders`, optionally followed by ` prefixed` and ` from HOST`.
 fn acl(text: &str) -> AclBinding {
     let (text, host) = text.split_once(" from ").unwrap_or((text, WILDCARD));
     let (text, pattern_type) =
@@ -26,14 +26,14 @@ fn acl(text: &str) -> AclBinding {
     }
 }
 
-/// Asserts that the command which is proposed last is one.
+/// Asserts that the command suggested on the last line parses.
 fn assert_taken(said: &str) {
     let line = said.lines().next_back().unwrap().trim().replace('\'', "");
     let parsed = Cli::try_parse_from(line.split(' '));
     assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
 }
 
-/// Whether alice may read the topic orders-1 from 10.0.0.1.
+/// Checks whether alice may read topic orders-1 from 10.0.0.1.
 fn told(acls: &[&str]) -> (bool, String) {
     answered(acls, Operation::Read, ResourceType::Topic, "orders-1")
 }
@@ -91,7 +91,7 @@ fn the_forgotten_group_is_named() {
     assert!(may && !said.contains("group"), "{said}");
 }
 
-/// Brokers ask for either right (KIP-679).
+/// Brokers accept either permission (KIP-679).
 #[test]
 fn who_may_write_any_topic_may_do_it_idempotently() {
     let told = |acls| {

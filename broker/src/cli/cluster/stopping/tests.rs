@@ -1,11 +1,11 @@
-//! What `--can-stop` says of clusters in all states.
+//! Tests `--can-stop` against various cluster states.
 
 use broker_client::admin::quorum::{Member, Quorum};
 
 use super::*;
 use crate::cli::cluster::view::BrokerView;
 
-/// Three nodes that are both broker and controller, and a partition on all of them.
+/// Returns three combined broker and controller nodes, with one partition replicated on all of them.
 fn whole() -> ClusterView {
     let broker = |id| BrokerView { id, address: format!("n{id}:9092"), ..Default::default() };
     let voter = |id| Member { id, silent_ms: Some(100), behind: 1 };
@@ -52,9 +52,9 @@ fn partitions_keep_what_acks_all_needs() {
         (&[1, 2, 3], &[2, 3], 2, true),
         (&[1, 2, 3], &[1, 2], 1, true),
         (&[1, 2, 3], &[1], 1, false),
-        // It has no part in this one.
+        // Node 1 has no replica.
         (&[2, 3], &[2], 2, true),
-        // Waiting gives no more replicas than there are.
+        // Waiting cannot help if there are too few replicas.
         (&[1], &[1], 1, true),
         (&[1, 2], &[1, 2], 2, true),
         (&[1, 2], &[1], 2, false),

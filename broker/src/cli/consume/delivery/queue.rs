@@ -1,30 +1,30 @@
-//! Records that wait to be written, and how far each partition is done with when so much was taken.
+//! Buffers output and maps the number of bytes consumed to a position in each partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
-/// So much goes into a pipe as a whole or not at all (`PIPE_BUF` of Linux).
+/// The largest atomic write to a pipe (`PIPE_BUF` on Linux).
 const WHOLE_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     bytes: Vec<u8>,
-    /// How many of them were written.
+    /// The number of bytes in `bytes` that were written.
     sent: usize,
-    /// How many bytes were written since ever.
+    /// The total number of bytes written. The positions below use the same scale.
     written: usize,
-    /// Records up to here, counted as `written` is, have begun to be written.
+    /// The end of the last record whose write has started.
     begun: usize,
-    /// Where records end, counted in the same way.
+    /// The end of each record that has not been consumed yet.
     ends: VecDeque<End>,
-    /// Where partitions go on behind the ends that are not there any more.
+    /// The position of each partition after the entries that were removed from `ends`.
     places: BTreeMap<i32, i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct End {
     at: usize,
-    /// None, where nothing was printed of what was passed.
+    /// 1 for a printed record, and 0 for skipped offsets.
     records: u64,
     partition: i32,
     next: i64,
@@ -58,8 +58,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Writes as many records as go in as a whole, or what it can of one that is larger: whoever ends in between leaves no
-    /// half of a small one behind.
+    /// Writes as many whole records as fit in one atomic write, or part of a larger record. An exit therefore never
+    /// leaves half of a small record in the pipe.
     pub(super) fn write_portion(
         &mut self,
         into: impl FnOnce(&[u8]) -> io::Result<usize>,
@@ -108,7 +108,7 @@ impl Queue {
         self.places(usize::MAX)
     }
 
-    /// Where partitions go on, if all that was written was taken but the last `unread` bytes.
+    /// Returns the positions given that the last `unread` written bytes have not been consumed.
     pub(super) fn taken(&mut self, unread: usize) -> BTreeMap<i32, i64> {
         self.places(self.written.saturating_sub(unread))
     }
@@ -129,7 +129,7 @@ mod tests {
         queue.print((0, next), |out| out.resize(out.len() + length, b'x'));
     }
 
-    /// What one attempt writes to a pipe with this much room.
+    /// Returns how much one attempt writes to a pipe with this much free space.
     fn write(queue: &mut Queue, room: usize) -> usize {
         let mut written = 0;
         let attempt = queue.write_portion(|bytes| {
@@ -150,7 +150,7 @@ mod tests {
         for next in 6..=9 {
             print(&mut queue, next, 10);
         }
-        // Nobody wants to see the last one.
+        // The last record is filtered out.
         queue.pass((0, 10));
         assert_eq!((place(&mut queue, 0), queue.waiting().len()), (Some(5), 40));
         assert_eq!(write(&mut queue, 4096), 40);
@@ -166,7 +166,7 @@ mod tests {
         }
         let rooms = [1000, 4096, 4096, 4096, 4096];
         assert_eq!(rooms.map(|room| write(&mut queue, room)), [0, 4000, 1000, 4096, 4096]);
-        // The large one is in the middle, and comes to its end; the last one never comes.
+        // The large record is partially written and must be completed. The last one is discarded.
         assert_eq!((queue.withdraw(), place(&mut queue, 0)), (1, Some(3)));
         assert_eq!([write(&mut queue, 4096), queue.waiting().len()], [1808, 0]);
         assert_eq!(place(&mut queue, 0), Some(4));

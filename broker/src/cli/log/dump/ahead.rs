@@ -1,4 +1,4 @@
-//! A segment as the next start will find it: with what the journal of its log directory writes back.
+//! Dumps a segment as recovery will restore it, including the data in the journal.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,14 @@ use storage::{JournalError, TopicPartition};
 use super::batches::{self, Source};
 use super::{Decoder, Dump, Failed};
 
-/// The journal that was looked at last: the files of one command are mostly of one directory.
+/// Caches the last journal read, because the files of one command are usually in one log directory.
 #[derive(Debug, Default)]
 pub(super) struct Journals {
     last: Option<(PathBuf, Result<Pending, JournalError>)>,
 }
 
 impl Journals {
-    /// Shows a segment. When the journal cannot be read, that is an error after all that the file
-    /// itself holds was shown.
+    /// Dumps a segment. If the journal is unreadable, dumps the file's own contents and then fails.
     pub(super) fn dump_segment<W: Write>(
         &mut self,
         dump: &mut Dump<'_, W>,
@@ -61,7 +60,7 @@ fn look(log_dir: &Path) -> Result<Pending, JournalError> {
     }
 }
 
-/// The log directory, if the file lies in the folder of a partition.
+/// Returns the log directory if the file is in a partition directory.
 fn log_dir_of(segment: &Path) -> Option<&Path> {
     let folder = segment.parent()?;
     let _ = TopicPartition::from_dir_name(&folder.file_name()?.to_string_lossy())?;

@@ -1,4 +1,4 @@
-//! Batches and their records; those that a segment gets from the journal have `fromJournal: true`.
+//! Dumps record batches. Those that are restored from the journal are marked `fromJournal: true`.
 
 use std::io::Write;
 use std::path::Path;
@@ -12,20 +12,20 @@ use storage::journal::pending::RestoredFile;
 use super::{Decoder, Dump, Failed, decode};
 use crate::cli::output::Value;
 
-/// More than any batch that a broker lets in decompresses to.
+/// An upper bound for the decompressed size of any batch that a broker accepts.
 const RECORDS_BYTES_MAX: usize = 1 << 30;
 
-/// Where batches are read from.
+/// The file to read batches from.
 pub(super) struct Source<'a> {
     pub(super) fs: &'a dyn Fs,
-    /// The file's name in `fs`.
+    /// The file's path in `fs`.
     pub(super) path: &'a Path,
-    /// The file beside the journal's part of it, if the journal has one.
+    /// The file compared with its journal data, if the journal has any.
     pub(super) restored: Option<RestoredFile>,
 }
 
 impl Source<'_> {
-    /// Whether the file itself does not hold all of the batch.
+    /// Returns whether part of the batch exists only in the journal.
     fn lacks(&self, batch: &FoundBatch<'_>) -> Result<bool, Failed> {
         let end = batch.position + batch.header.size() as u64;
         let lacks = self.restored.as_ref().map(|file| file.lacks(batch.position..end));
@@ -33,7 +33,7 @@ impl Source<'_> {
     }
 }
 
-/// Shows all batches, and their records if there is a decoder for them.
+/// Dumps all batches, and their records if a decoder is given.
 pub(super) fn dump<W: Write>(
     source: &Source<'_>,
     dump: &mut Dump<'_, W>,
@@ -72,7 +72,7 @@ pub(super) fn dump<W: Write>(
     }
 }
 
-/// What marks a line whose bytes are only in the journal.
+/// Returns the `fromJournal` field for data that exists only in the journal.
 fn mark(lacking: bool) -> Option<(&'static str, Value)> {
     lacking.then(|| ("fromJournal", Value::from(true)))
 }
@@ -161,7 +161,7 @@ fn record_fields(header: &BatchHeader, record: &RecordView<'_>) -> Vec<(&'static
     ]
 }
 
-/// What a control record says.
+/// Returns the fields of a control record.
 fn control_fields(view: &BatchView<'_>, record: &RecordView<'_>) -> Vec<(&'static str, Value)> {
     if let Ok(marker) = EndTransactionMarker::from_batch(view) {
         let kind = if marker.committed { "COMMIT" } else { "ABORT" };

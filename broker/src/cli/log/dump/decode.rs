@@ -1,4 +1,4 @@
-//! Keys and values of records, as what they are.
+//! Decodes the keys and values of internal topics for display.
 
 use broker_config::settings::shown;
 use bytes::Bytes;
@@ -13,8 +13,7 @@ use crate::cli::output::Value;
 
 type Named = Vec<(&'static str, Value)>;
 
-/// Key and value of a record of a coordinator's topic, with their type and version, in the form of
-/// Kafka's own tool.
+/// Decodes a coordinator record's key and value, with type and version, in the format of Kafka's tool.
 macro_rules! coordinator {
     ($topic:ident, $key:expr, $value:expr) => {{
         let decode = |key: Bytes, value: Option<Bytes>| {
@@ -34,8 +33,7 @@ macro_rules! coordinator {
     }};
 }
 
-/// Key and payload. What cannot be decoded, because a newer Kafka wrote it or it is no such record,
-/// is shown as it is.
+/// Returns the key and payload fields. Undecodable records, such as those of a newer Kafka, are shown raw.
 pub(super) fn fields(decoder: Decoder, record: &RecordView<'_>) -> Named {
     let bytes = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
     let (key, value) = (bytes(record.key), bytes(record.value));
@@ -66,7 +64,7 @@ fn write(write: impl FnOnce(&mut JsonWriter)) -> String {
     w.finish()
 }
 
-/// `{"type":"1","data":...}`: Kafka writes the number as a string.
+/// Writes `{"type":"1","data":...}`. Kafka writes the number as a string.
 fn typed(name: &str, number: i16, data: impl FnOnce(&mut JsonWriter)) -> String {
     write(|w| {
         w.begin_object();
@@ -122,7 +120,7 @@ fn screaming(name: &str) -> String {
     text
 }
 
-/// A control record of the metadata log.
+/// Decodes a control record of the metadata log.
 pub(super) fn quorum(record: &RecordView<'_>) -> Option<Named> {
     let (name, json) = match QuorumRecord::decode(record).ok()? {
         QuorumRecord::LeaderChange(it) => ("LeaderChange", write(|w| it.write_json(w, 0))),

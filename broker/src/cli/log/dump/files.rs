@@ -1,4 +1,4 @@
-//! Everything that does not consist of batches.
+//! Dumps the files that do not contain batches: indexes, snapshots, checkpoints and metadata files.
 
 use std::io::Write;
 use std::path::Path;
@@ -16,10 +16,10 @@ use storage::log::producer_state::snapshot;
 use super::{Dump, Failed};
 use crate::cli::output::Value;
 
-/// Larger than any of these files is.
+/// An upper bound for the size of the files that are read whole.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// Shows an index.
+/// Dumps an index.
 pub(super) fn rows<W: Write>(
     fs: &dyn Fs,
     dump: &mut Dump<'_, W>,
@@ -75,7 +75,7 @@ fn damaged(error: impl std::fmt::Display) -> Failed {
     Failed::file(format!("corrupt: {error}"))
 }
 
-/// Shows a producer snapshot.
+/// Dumps a producer snapshot.
 pub(super) fn producers<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     for entry in snapshot::decode(&read(fs, dump.file)?).map_err(damaged)? {
         let fields = [
@@ -93,7 +93,7 @@ pub(super) fn producers<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result
     Ok(())
 }
 
-/// Shows the leader epochs.
+/// Dumps a leader epoch checkpoint.
 pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     let epochs = LeaderEpochCache::decode(&read(fs, dump.file)?).map_err(damaged)?;
     for entry in epochs.entries() {
@@ -104,7 +104,7 @@ pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<()
     Ok(())
 }
 
-/// Shows a checkpoint of a log directory, sorted.
+/// Dumps an offset checkpoint, sorted by partition.
 pub(super) fn offsets<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     let mut offsets: Vec<_> =
         offsets::decode(&read(fs, dump.file)?).map_err(damaged)?.into_iter().collect();
@@ -120,7 +120,7 @@ pub(super) fn offsets<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(
     Ok(())
 }
 
-/// Shows the id of a partition's topic.
+/// Dumps `partition.metadata`.
 pub(super) fn partition_metadata<W: Write>(
     fs: &dyn Fs,
     dump: &mut Dump<'_, W>,
@@ -130,7 +130,7 @@ pub(super) fn partition_metadata<W: Write>(
     Ok(dump.line("partitionMetadata", &fields)?)
 }
 
-/// Shows whose a log directory is.
+/// Dumps `meta.properties`.
 pub(super) fn meta_properties<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     let meta = MetaProperties::decode(&read(fs, dump.file)?).map_err(damaged)?;
     let fields = [
@@ -142,7 +142,7 @@ pub(super) fn meta_properties<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> 
     Ok(dump.line("metaProperties", &fields)?)
 }
 
-/// Shows the marker of a clean stop.
+/// Dumps the clean shutdown marker.
 pub(super) fn clean_shutdown<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     let dir = dump.file.parent().unwrap_or(Path::new(""));
     let marker = clean_shutdown::read(fs, dir).map_err(Failed::file)?;
@@ -150,7 +150,7 @@ pub(super) fn clean_shutdown<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> R
     Ok(dump.line("cleanShutdown", &[("brokerEpoch", Value::from(epoch))])?)
 }
 
-/// Shows the sums of sealed files.
+/// Dumps the sizes and checksums of sealed files.
 pub(super) fn sealed_sums<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
     let sums = SealedSums::decode(&read(fs, dump.file)?).map_err(damaged)?;
     for (name, sum) in sums.iter() {

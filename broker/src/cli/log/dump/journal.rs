@@ -1,4 +1,4 @@
-//! The journal: its frames, and what they hold of which partition.
+//! Dumps the journal's frames and entries.
 
 use std::io::Write;
 
@@ -20,9 +20,9 @@ impl From<JournalError> for Failed {
     }
 }
 
-/// Shows the journal, frame by frame. The bytes themselves are those of the segments.
+/// Dumps the journal frame by frame, without the segment data that it holds.
 pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
-    // A journal that is not there is none that was never written to.
+    // Report a missing file as an error, not as an empty journal.
     fs.metadata(dump.file).map_err(Failed::file)?;
     let file = dump.file;
     if !list(fs, file, &mut |listed| show(dump, listed))? {

@@ -1,4 +1,4 @@
-//! Tests of the dump on small files: golden lines in both formats, and damage.
+//! Tests `log dump` on small files: expected output in both formats, and corrupt files.
 
 use protocol_codec::coordinator_records::consumer_offsets::{
     Key, OffsetCommitKey, OffsetCommitValue, Value as OffsetsValue,
@@ -12,7 +12,7 @@ use protocol_codec::records::{BatchBuilder, Compression};
 
 use super::*;
 
-/// A directory of a partition with one file in it.
+/// A partition directory with one file.
 struct Fixture {
     _dir: tempfile::TempDir,
     file: PathBuf,
@@ -27,7 +27,7 @@ fn fixture(folder: &str, name: &str, bytes: &[u8]) -> Fixture {
     Fixture { _dir: dir, file }
 }
 
-/// What is written for the file, without its path, and whether it is good.
+/// Returns the dump with the path replaced by `FILE`, and whether the file is intact.
 fn dumped(fixture: &Fixture, records: bool, json: bool) -> (String, bool) {
     let args = DumpArgs { files: vec![fixture.file.clone()], records, json, decoder: None };
     let mut out = Vec::new();
@@ -57,7 +57,7 @@ fn log() -> Vec<u8> {
     log
 }
 
-/// The crc and size of compressed batches are the codec's business.
+/// Removes the CRC, size and position, which depend on the compression codec.
 fn without_varying(text: &str) -> String {
     let keep = |words: &mut std::iter::Peekable<std::str::SplitWhitespace<'_>>| {
         let mut kept = Vec::new();
@@ -107,9 +107,9 @@ fn damage_ends_a_file_with_its_position() {
     let good = log();
     let second = good.len() - 78;
     for (bytes, shown) in [
-        // In the middle of a batch.
+        // The file ends in the middle of a batch.
         (good[..good.len() - 1].to_vec(), 1),
-        // A flipped bit in the second batch: it is shown, as not valid.
+        // A batch with a flipped bit is printed and marked invalid.
         ([&good[..good.len() - 1], &[good[good.len() - 1] ^ 1]].concat(), 2),
     ] {
         let fixture = fixture("orders-0", "00000000000000000040.log", &bytes);
@@ -233,7 +233,7 @@ fn small_files_have_a_line_for_each_entry() {
         ),
     ] {
         let bytes = match name {
-            // Its own checksum.
+            // The file ends with a checksum of its own contents.
             "barnabas-sealed" => {
                 let end = bytes.len() - "crc 1aff1b2f\n".len();
                 let crc = protocol_codec::records::crc32c(&bytes[..end]);

@@ -1,10 +1,10 @@
-//! Records that are not compressed and were counted by a client in its own way.
+//! Tests with uncompressed records whose offset deltas a client has numbered from 1.
 
 use protocol_codec::records::{BATCH_OVERHEAD, crc32c};
 
 use super::*;
 
-/// Three records that a client has counted from 1: the last one has the offset of the next batch.
+/// Appends three records numbered from 1, so the last has the base offset of the next batch.
 fn put_counted_from_one(log: &Arc<Log>, keys: [&str; 3]) {
     let mut builder = BatchBuilder::new();
     for key in keys {
@@ -13,7 +13,7 @@ fn put_counted_from_one(log: &Arc<Log>, keys: [&str; 3]) {
     let mut bytes = builder.build().unwrap().to_vec();
     let mut at = BATCH_OVERHEAD;
     for delta in 1..=3 {
-        // Length, attributes and time take a byte each; small numbers are written as their double.
+        // Length, attributes and timestamp take one byte each. Zigzag encoding doubles small numbers.
         bytes[at + 3] = 2 * delta;
         at += 1 + usize::from(bytes[at] / 2);
     }

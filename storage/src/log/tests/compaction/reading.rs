@@ -1,11 +1,11 @@
-//! In how large pieces a cleaner reads.
+//! Tests of the cleaner's read size.
 
 use std::cell::Cell;
 
 use super::*;
 use crate::CleanerConfig;
 
-/// Two threads share the memory, and each has half of its part for reading.
+/// Two threads share the buffer, and each uses half of its share for reading.
 #[test]
 fn a_cleaner_reads_as_much_at_once_as_its_buffer_holds() {
     let disk = Disk::with(|config| {

@@ -1,9 +1,9 @@
-//! What a cleaning does with segments of which all stays, a part of the front, or nothing.
+//! Tests of segments that are fully retained, retained in a prefix, or fully discarded.
 
 use super::*;
 use crate::fs::{Fault, Op, Rule};
 
-/// A log whose segments have two batches each, one key a batch.
+/// Builds a log with two batches per segment and one key per batch.
 fn singles(disk: &Disk, keys: &[&str]) -> Arc<Log> {
     let log = disk.create();
     for pair in keys.chunks(2) {
@@ -17,13 +17,13 @@ fn singles(disk: &Disk, keys: &[&str]) -> Arc<Log> {
     log
 }
 
-/// Which segments of the log are still those of `row`.
+/// Returns, for each of `segments`, whether the log still has that same segment.
 fn same(log: &Log, row: &[Arc<Segment>]) -> Vec<bool> {
     let now = log.segment_row();
     row.iter().zip(now.iter()).map(|(before, after)| Arc::ptr_eq(before, after)).collect()
 }
 
-/// A limit that every two segments together exceed.
+/// Returns a disk whose segment size is too small to merge any two segments.
 fn without_groups() -> Disk {
     let mut disk = disk();
     disk.config.segment_bytes = 200;
@@ -46,7 +46,7 @@ fn a_segment_of_which_everything_stays_is_neither_read_again_nor_written() {
     let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 2).collect();
     assert_eq!(committed(&log), left);
 
-    // Nothing changes any more, whether the keys are mapped again or the part was clean before.
+    // Further cleanings change nothing, whether or not the keys are mapped again.
     for clean_point in [0, 6] {
         log.set_clean_point(clean_point);
         let (row, files) = (log.segment_row(), disk.names());
@@ -57,13 +57,13 @@ fn a_segment_of_which_everything_stays_is_neither_read_again_nor_written() {
     }
 }
 
-/// Nothing that has this in its name can be opened.
+/// Returns a rule that fails the next open of a path containing this text.
 fn failing(path_contains: &str) -> Rule {
     let path_contains = path_contains.to_owned();
     Rule { path_contains, ..Rule::next(Op::Open, 1, Fault::Io) }
 }
 
-/// Batches of this small segment can be read once, all of them at the same time.
+/// Returns a rule that allows only one read of this small segment, which fetches all its batches.
 fn fails_when_read_again(segment: &Segment) -> Rule {
     let path_contains = segment.path(".log").display().to_string();
     Rule { path_contains, skip: 1, ..Rule::next(Op::Read, usize::MAX, Fault::Io) }
@@ -79,7 +79,7 @@ fn a_segment_that_changes_is_read_again() {
 
 #[test]
 fn what_stays_before_the_first_change_is_copied_as_it_is() {
-    // The first batches of the segment stay, the rest changes; its buffers hold less than them.
+    // The first batches are retained and the rest changes. The prefix is larger than the buffers.
     let mut disk = disk();
     disk.config.segment_bytes = 1 << 20;
     let log = disk.create();
@@ -128,7 +128,7 @@ fn a_segment_of_which_nothing_stays_becomes_empty_but_for_what_a_producer_needs(
     assert_eq!(log.segment_row()[0].size(), 0);
     let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 5).collect();
     assert_eq!(committed(&log), left);
-    // A header is left of the producer's batch.
+    // The producer's batch remains as a header.
     let batches: Vec<_> = split_batches(read(&log, 5)).map(Result::unwrap).collect();
     assert_eq!((batches[0].header().producer_id, batches[0].header().records_count), (5, 0));
 }
@@ -194,7 +194,7 @@ fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
     end_transaction(&log, 5, true);
     end_transaction(&log, 6, false);
     log.roll().unwrap();
-    // The last batch of a producer would stay, even if empty.
+    // A producer's last batch would be retained even if empty.
     put(&log, transactional(6, 1), &[("z", Some("value"))]);
     end_transaction(&log, 6, true);
     log.flush().unwrap();
@@ -214,7 +214,7 @@ fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
     );
     let log = disk.restart(log);
     assert_eq!(committed(&log), before);
-    // Of the transaction nothing was left: its marker gets a horizon, and goes.
+    // The transaction has no data left, so its marker gets a horizon and is then deleted.
     log.set_clean_point(0);
     let row = log.segment_row();
     clean(&log, 10_000);

@@ -36,8 +36,8 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Returns the faults that this machine can inject. Kills and clean stops appear twice, because their overlap
-    /// with a power cut tests the choice of the next leader.
+    /// Returns the faults that this machine can inject. Kills and clean shutdowns appear twice, because their overlap
+    /// with a power failure tests the choice of the next leader.
     pub(super) fn available(has_network: bool, has_disks: bool) -> Vec<Self> {
         use Fault::*;
         let mut faults = vec![Kill, Kill, Stop, Stop, Freeze, Wipe, Clock];

@@ -12,7 +12,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tests::cluster::wait_until;
 use tests::process::PATIENCE;
 
-/// The pause between two operations of a client.
+/// The interval between two operations of a client.
 const PACE: Duration = Duration::from_millis(50);
 
 /// A producer, a group member that commits what it reads, and a transactional producer.

@@ -1,4 +1,4 @@
-//! `kafka-configs`: what is set, what is shown, what is refused.
+//! `kafka-configs`: altering and describing configs, and validation errors.
 
 use crate::against::both;
 use tests::tool::{Answer, run};
@@ -7,7 +7,7 @@ fn configs(bootstrap: &str, arguments: &str) -> Answer {
     run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
-/// The lines of an answer in alphabetical order: Kafka prints configs in no order of its own.
+/// Sorts the lines, because Kafka prints configs in an unspecified order.
 fn sorted(text: &str) -> String {
     let mut lines: Vec<&str> = text.lines().map(str::trim).collect();
     lines.sort_unstable();
@@ -119,7 +119,7 @@ fn users_get_change_and_lose_their_credentials() {
     both(|bootstrap| {
         let user = "--entity-type users --entity-name configs-user";
         let alter = |what: &str| configs(bootstrap, &format!("--alter {user} {what}"));
-        // Kafka names the mechanisms in any order.
+        // Kafka lists the mechanisms in an unspecified order.
         let describe = || {
             let shown = configs(bootstrap, &format!("--describe {user}")).ok();
             let mut words: Vec<&str> = shown.split([' ', ',', '\n']).collect();

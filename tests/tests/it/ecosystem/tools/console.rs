@@ -1,9 +1,9 @@
-//! `kafka-console-producer` and `kafka-console-consumer`: the first thing every user tries.
+//! `kafka-console-producer` and `kafka-console-consumer`.
 
 use crate::against::both;
 use tests::tool::{run, run_with_input};
 
-/// Produces lines with keys and headers, with one compression, and reads them all back.
+/// Produces `input` and consumes `count` records with their keys, headers and offsets.
 fn round_trip(
     bootstrap: &str,
     topic: &str,

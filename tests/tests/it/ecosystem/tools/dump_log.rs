@@ -1,5 +1,5 @@
-//! `kafka-dump-log` reads the files that Barnabas writes: segments, indexes, producer snapshots and
-//! the internal topic; compressed, of transactions, and compacted.
+//! `kafka-dump-log` can read the files that Barnabas writes: segments, indexes, producer snapshots and internal topics,
+//! including compressed, transactional and compacted logs.
 
 use std::path::{Path, PathBuf};
 
@@ -19,14 +19,14 @@ fn dump(file: &Path, arguments: &str) -> String {
     dump_all(&file.display().to_string(), arguments)
 }
 
-/// Both streams: what the tool complains of it says on the second.
+/// Returns stdout followed by stderr, where the tool reports problems.
 fn dump_all(files: &str, arguments: &str) -> String {
     let answer = run("kafka-dump-log", &format!("--files {files} {arguments}"));
     assert!(answer.success, "{answer:?}");
     answer.stdout + &answer.stderr
 }
 
-/// The files of a partition folder with this ending.
+/// Returns the files in a partition folder whose names end with `suffix`.
 fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("the partition has a folder").flatten();
     let mut found: Vec<_> = entries
@@ -90,10 +90,10 @@ fn kafka_reads_our_files() {
     }
 }
 
-/// A field that Kafka does not know: the tag 10000 as a varint, two bytes, the epoch 0.
+/// A tagged field that Kafka does not know: tag 10000 as a varint, size 2 and epoch 0.
 const OUR_TAG: [u8; 5] = [0x90, 0x4e, 2, 0, 0];
 
-/// The epoch that a producer had before stands in `__transaction_state` in a field of ours.
+/// Barnabas stores a producer's previous epoch in its own tagged field in `__transaction_state`.
 #[test]
 fn kafka_reads_what_we_keep_of_transactional_ids() {
     let node = Node::new();
@@ -118,23 +118,21 @@ fn kafka_reads_what_we_keep_of_transactional_ids() {
     }
 }
 
-/// Gaps between offsets that the tool speaks of. That no offset, -1, comes before the first of a
-/// file is none.
+/// Counts the offset gaps that the tool reports, except the one from -1 to a file's first offset.
 fn gaps(said: &str) -> usize {
     let before = said.lines().filter_map(|line| line.trim().split_once(" is followed by "));
     before.filter(|(offset, _)| *offset != "-1").count()
 }
 
-/// Kafka's cleaner, and ours, leave the time of a batch that is kept without its records in the time
-/// index; Kafka's own tool then misses the record.
+/// Removes timestamp mismatches caused by empty batches. Both cleaners keep such a batch's timestamp in the time index,
+/// and Kafka's tool then cannot find the record.
 fn without_empty_batches(said: &str) -> String {
     let times = said.lines().filter(|line| line.contains("Index timestamp: "));
     let all_empty = times.clone().all(|line| line.ends_with("log timestamp: -1"));
     if all_empty { said.replace("Found timestamp mismatch in ", "") } else { said.to_owned() }
 }
 
-/// Kafka's tool has no complaint about the files of a partition. Of a log that was compacted it says
-/// where the gaps are.
+/// Asserts that Kafka's tool finds no problem in a partition's files, and reports gaps only if the log is compacted.
 fn read_without_a_complaint(folder: &Path, is_compacted: bool) {
     let joined = |files: Vec<PathBuf>| {
         assert!(!files.is_empty());

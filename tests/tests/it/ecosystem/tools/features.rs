@@ -1,4 +1,4 @@
-//! `kafka-features`: what is finalized, and changes that are refused or change nothing.
+//! `kafka-features`: finalized levels, and rejected or no-op updates.
 
 use crate::against::both;
 use tests::tool::run;

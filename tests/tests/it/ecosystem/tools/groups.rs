@@ -7,7 +7,7 @@ fn groups(bootstrap: &str, arguments: &str) -> Answer {
     run("kafka-consumer-groups", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
-/// A topic with five records of which the group has consumed all.
+/// Creates a topic with five records and consumes them all in `group`.
 fn consumed_topic(bootstrap: &str, topic: &str, group: &str) {
     let produced = run_with_input(
         "kafka-console-producer",
@@ -25,7 +25,7 @@ fn consumed_topic(bootstrap: &str, topic: &str, group: &str) {
     assert_eq!(consumed.ok(), "1\n2\n3\n4\n5\n");
 }
 
-/// Words of a table, one blank between them: column widths depend on names.
+/// Normalizes the whitespace in a table, because column widths depend on names.
 fn words(text: &str) -> String {
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets`, `kafka-delete-records`, `kafka-log-dirs`: the log seen from outside.
+//! `kafka-get-offsets`, `kafka-delete-records` and `kafka-log-dirs`.
 
 use crate::against::both;
 use tests::tool::{run, run_with_input};
@@ -48,7 +48,7 @@ fn deleted_records_are_gone() {
     });
 }
 
-/// The answer is one JSON document; the directory differs, the partitions must not.
+/// The output is one JSON document. The directory path differs, but the partitions must match.
 #[test]
 fn log_directories_list_their_partitions() {
     both(|bootstrap| {

@@ -1,4 +1,4 @@
-//! `kafka-reassign-partitions` and `kafka-leader-election`, as far as one node has something to say.
+//! `kafka-reassign-partitions` and `kafka-leader-election` on a single node.
 
 use crate::against::both;
 use tests::tool::run;
@@ -22,14 +22,14 @@ fn reassignments_on_one_node() {
                 let file = match step {
                     "--list" => String::new(),
                     "--execute" => format!("--reassignment-json-file {}", file.display()),
-                    // Or the tool waits for a minute for the broker that is not there, to lift its throttle.
+                    // Otherwise the tool waits a minute to remove the throttle of the nonexistent broker.
                     _ => {
                         format!("--preserve-throttles --reassignment-json-file {}", file.display())
                     }
                 };
                 let arguments = format!("--bootstrap-server {bootstrap} {step} {file}");
                 let answer = run("kafka-reassign-partitions", &arguments);
-                // The current assignment names the log directory, which is another one each time.
+                // The current assignment contains the log directory, which differs between runs.
                 let lines = answer.stdout.lines().filter(|line| !line.contains("log_dirs"));
                 said += &format!("{step} {}\n", answer.success);
                 lines.for_each(|line| said += &format!("{line}\n"));

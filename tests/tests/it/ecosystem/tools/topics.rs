@@ -1,4 +1,4 @@
-//! `kafka-topics`: create, list, describe, alter, delete, and the errors users meet.
+//! `kafka-topics`: create, list, describe, alter, delete and common errors.
 
 use crate::against::both;
 use tests::tool::{Answer, run};
@@ -7,7 +7,7 @@ fn topics(bootstrap: &str, arguments: &str) -> Answer {
     run("kafka-topics", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
-/// The description of a topic without its random id.
+/// Describes a topic, without its random ID.
 fn describe(bootstrap: &str, topic: &str) -> String {
     let text = topics(bootstrap, &format!("--describe --topic {topic}")).ok();
     let words = text.split('\t').filter(|field| !field.starts_with("TopicId:"));
@@ -59,7 +59,7 @@ fn mistakes_get_kafkas_sentences() {
     });
 }
 
-/// Tools print errors with the time before them: `[2026-01-31 10:00:00,000] ERROR ...`.
+/// Removes the timestamp from a line such as `[2026-01-31 10:00:00,000] ERROR ...`.
 fn without_clock(line: &str) -> String {
     match line.split_once(" ERROR ") {
         Some((_, text)) => text.to_owned(),

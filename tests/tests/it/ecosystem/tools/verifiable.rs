@@ -1,4 +1,4 @@
-//! The verifiable clients and the performance tools: every record accounted for.
+//! Kafka's verifiable clients and performance tools account for every record.
 
 use crate::against::both;
 use tests::tool::run;

@@ -1,4 +1,4 @@
-//! Random entries and questions: our index and Kafka's own StandardAuthorizer say the same.
+//! Our ACL index and Kafka's `StandardAuthorizer` make the same decisions for random ACLs and requests.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,7 +17,7 @@ use tests::java::java;
 use tests::numbers::Numbers;
 use tests::tool::output_of;
 
-/// Nothing but the wildcard begins with an asterisk: Kafka forgets the wildcard's entries for such names.
+/// Only the wildcard starts with an asterisk, because Kafka misses wildcard ACLs for other such names.
 const NAMES: [&str; 9] = ["a", "ab", "abc", "abd", "abcde", "b", "ä", "äö", "*"];
 const KINDS: [ResourceType; 2] = [ResourceType::Topic, ResourceType::Group];
 const ASKED: [Operation; 8] = [
@@ -33,7 +33,7 @@ const ASKED: [Operation; 8] = [
 const ENTRIES_MAX: u64 = 10;
 const QUESTIONS: usize = 12;
 
-/// What Kafka is asked, and what we say.
+/// The input for Kafka's authorizer, and our decisions.
 #[derive(Default)]
 struct Script {
     input: String,
@@ -65,11 +65,11 @@ fn is_question(line: &str) -> bool {
 }
 
 impl Script {
-    /// Some entries, and some questions.
+    /// Adds a random set of ACLs, and checks against it.
     fn add_set(&mut self, numbers: &mut Numbers) {
         let everyone_if_no_acl_found = numbers.below(4) == 0;
         writeln!(self.input, "new {everyone_if_no_acl_found}").unwrap();
-        // No entry is there twice.
+        // The set removes duplicates.
         let acls: BTreeSet<AclBinding> =
             (0..numbers.below(ENTRIES_MAX)).map(|_| acl(numbers)).collect();
         for acl in &acls {

@@ -1,4 +1,4 @@
-//! Access that was given or taken holds on every broker as soon as whoever did it is answered.
+//! An ACL change is in effect on every broker by the time its response arrives.
 
 use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::messages::delete_acls::{self, DeleteAclsFilter};
@@ -8,7 +8,7 @@ use tests::cluster::{Cluster, NODES};
 use tests::environment::rounds;
 use tests::secured::AUTHORIZER;
 
-/// Nobody logs in here, so everybody is one super user: the nodes have to be, to find each other.
+/// All connections are anonymous, so that user is a super user. The nodes need this to form the cluster.
 const SETTINGS: &[(&str, &str)] =
     &[("authorizer.class.name", AUTHORIZER), ("super.users", "User:ANONYMOUS")];
 
@@ -52,7 +52,7 @@ fn an_acl_holds_on_every_broker_when_its_maker_is_answered() {
     }
 }
 
-/// How many entries a broker acts by: what it shows, it has acted by before.
+/// Returns the number of resources with ACLs. A broker enforces an ACL before it lists it.
 fn entries(client: &mut Client) -> usize {
     let request = describe_acls::Request {
         resource_type_filter: ANY,

@@ -1,4 +1,4 @@
-//! Who may have a token made for somebody else, and who sees it; how long it lasts.
+//! Permissions to create tokens for another user and to describe them, and token lifetimes.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::create_delegation_token::{self, CreatableRenewers};
@@ -10,7 +10,7 @@ use tests::secured::Secured;
 
 use super::KEY;
 
-/// Kafka's numbers of kinds of resources, and of operations on them.
+/// Kafka's codes for resource types and ACL operations.
 const DELEGATION_TOKEN: i8 = 6;
 const USER: i8 = 7;
 const DESCRIBE: i8 = 8;
@@ -31,7 +31,7 @@ fn allow(admin: &mut Client, user: &str, operation: i8, (resource_type, name): (
     assert_eq!(answer.results[0].error_code, 0, "{answer:?}");
 }
 
-/// Asks for a token of alice's.
+/// Requests a token owned by alice.
 fn create(client: &mut Client, renewer_type: &str) -> create_delegation_token::Response {
     let renewer =
         CreatableRenewers { principal_type: renewer_type.into(), principal_name: "dave".into() };
@@ -44,7 +44,7 @@ fn create(client: &mut Client, renewer_type: &str) -> create_delegation_token::R
     client.call(3, &request)
 }
 
-/// The owners of the tokens that somebody sees; of all, or of those of one user.
+/// Describes the tokens that `client` can see, optionally only those of one owner.
 fn seen(client: &mut Client, version: i16, owner: Option<&str>) -> (i16, Vec<String>) {
     let owner = owner.map(|name| DescribeDelegationTokenOwner {
         principal_type: "User".into(),
@@ -88,7 +88,7 @@ fn ask(bootstrap: &str, secured: &Secured) -> Vec<String> {
     ));
     said.push(format!("{}", create(&mut bob, "Group").error_code));
 
-    // Kafka's brokers hear of it after its maker.
+    // Kafka's brokers apply the new token only after they have responded.
     wait_until_seen(&mut alice, 1);
     for client in [&mut admin, &mut alice, &mut bob, &mut carol] {
         for version in 1..=3 {
@@ -106,14 +106,14 @@ fn ask(bootstrap: &str, secured: &Secured) -> Vec<String> {
     allow(&mut admin, "carol", DESCRIBE_TOKENS, (USER, "User:alice"));
     wait_until_seen(&mut carol, 2);
 
-    // To see it is not to change it.
+    // Permission to describe a token does not allow changing it.
     let hmac = made.hmac;
     let renew = renew_delegation_token::Request { hmac: hmac.clone(), renew_period_ms: -1 };
     let expire = expire_delegation_token::Request { hmac, expiry_time_period_ms: 0 };
     for client in [&mut bob, &mut carol] {
         said.push(format!("{:?} {:?}", client.call(2, &renew), client.call(2, &expire)));
     }
-    // Its time is over, and the next check removes it.
+    // The token expires now, and the next expiry check removes it.
     said.push(alice.call(2, &expire).error_code.to_string());
     wait_until_seen(&mut alice, 1);
     said.push(alice.call(2, &renew).error_code.to_string());

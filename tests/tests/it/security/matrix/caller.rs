@@ -1,5 +1,4 @@
-//! One who asks: an address with rights of its own, and the topic, group and transactional id that its
-//! requests name.
+//! A client with its own IP address and permissions, and the topic, group and transactional ID that it uses.
 
 use super::facts::facts;
 use super::rules::Who;
@@ -10,17 +9,17 @@ use std::fmt::Debug;
 use tests::client::Client;
 use tests::coordinator::eventually;
 
-/// As much of a request is shown where its answers differ.
+/// The length of the request text in a failure message.
 const QUESTION_CHARS: usize = 200;
 
-/// What the requests of one caller name.
+/// The resources that one caller's requests refer to.
 #[derive(Debug)]
 pub(super) struct Own {
     pub(super) topic: StrBytes,
     pub(super) topic_id: Uuid,
     pub(super) group: StrBytes,
     pub(super) transactional_id: StrBytes,
-    /// Whose transaction is open, with the topic in it.
+    /// A transactional ID with an open transaction that includes the topic.
     pub(super) open_transactional_id: StrBytes,
 }
 
@@ -36,7 +35,7 @@ impl Own {
         }
     }
 
-    /// The topic as a request of this version names it: from `since` on by its id.
+    /// Returns the topic's name, or its ID if `version` is at least `since`.
     pub(super) fn named_since(&self, since: i16, version: i16) -> (StrBytes, Uuid) {
         if version >= since {
             (StrBytes::default(), self.topic_id)
@@ -45,20 +44,20 @@ impl Own {
         }
     }
 
-    /// The name of a topic that is not there, below the own one.
+    /// Returns the name of a nonexistent topic that has the caller's topic as a prefix.
     pub(super) fn new_topic(&self, api: &str, version: i16) -> StrBytes {
         StrBytes::from(format!("{}-{api}-{version}", &*self.topic))
     }
 }
 
-/// What was asked, and what the answer gave away.
+/// A request and the facts that its response revealed.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) question: String,
     pub(super) facts: BTreeSet<String>,
 }
 
-/// Asks one broker from one address, and notes the answers.
+/// Sends requests to one broker from one address, and records the responses.
 #[derive(Debug)]
 pub(super) struct Caller<'a> {
     bootstrap: &'a str,
@@ -73,7 +72,7 @@ impl<'a> Caller<'a> {
         Self { bootstrap, who, client, answers: Vec::new() }
     }
 
-    /// Asks until this is so, and notes nothing.
+    /// Repeats a request until `condition` holds, without recording it.
     pub(super) fn wait<R: Request>(
         &mut self,
         version: i16,
@@ -84,8 +83,8 @@ impl<'a> Caller<'a> {
         assert!(so.is_some(), "{} {version} never met the condition", R::NAME);
     }
 
-    /// If the last answer says that this topic is deleted, waits until the broker knows: in Kafka it hears of it
-    /// after the client.
+    /// If the last response reports a successful deletion, waits until the broker has applied it. Kafka does that only
+    /// after it has responded.
     pub(super) fn wait_for_deletion(&self, topic: &StrBytes) {
         let last = self.answers.last().expect("a previous request");
         if !last.facts.contains("error_code: 0") {
@@ -93,14 +92,14 @@ impl<'a> Caller<'a> {
         }
         let named =
             metadata::MetadataRequestTopic { name: Some(topic.clone()), ..Default::default() };
-        // Who asks for a topic that is gone would have it made again.
+        // Auto-creation would recreate the topic.
         let request = metadata::Request {
             topics: Some(vec![named]),
             allow_auto_topic_creation: false,
             ..Default::default()
         };
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        // Who set the rules sees everything.
+        // The operator's address has all permissions.
         let mut operator = Client::connect(self.bootstrap);
         let is_gone = |answer: metadata::Response| answer.topics[0].error_code == unknown;
         let gone = eventually(|| is_gone(operator.call(12, &request)).then_some(()));
@@ -115,7 +114,7 @@ impl<'a> Caller<'a> {
         let text = eventually(ask).expect("a coordinator that has loaded");
         let request: String = format!("{request:?}").chars().take(QUESTION_CHARS).collect();
         let question = format!("{} {version} {request}", R::NAME);
-        // So that the answers of all can be compared.
+        // Masking the caller's name makes the responses of different callers comparable.
         let facts = facts(&text.replace(&self.who.name, "OWN"));
         self.answers.push(Answer { question, facts });
     }
@@ -132,7 +131,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-/// Kafka's coordinators load a partition when they are first asked about it.
+/// Kafka's coordinators load a partition on its first request.
 fn is_loading(answer: &str) -> bool {
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
     answer.contains(&format!("error_code: {loading},"))

@@ -1,8 +1,8 @@
-//! What an answer gives away.
+//! Extracts the information that a response reveals.
 
 use std::collections::BTreeSet;
 
-/// Differs from broker to broker. That it is told at all counts.
+/// Fields whose values differ between brokers. Only their presence is compared.
 const VARIES: &[&str] = &[
     "base_offset",
     "cluster_id",
@@ -29,20 +29,20 @@ const VARIES: &[&str] = &[
     "usable_bytes",
 ];
 
-/// Where the controllers of the two are.
+/// The controller listener names of the two brokers.
 const LISTENERS: [&str; 2] = ["\"PLAINTEXT\"", "\"CONTROLLER\""];
 
-/// What says that nothing is told.
+/// Values that reveal nothing.
 const NOTHING: &[&str] = &["-1", "0", "\"\"", "None", "AAAAAAAAAAAAAAAAAAAAAA"];
 
-/// What is compared where nothing was refused: what there is and may be done is compared elsewhere.
+/// The fields that are compared for allowed requests. Other tests compare the rest.
 const OF_ALLOWED: &[&str] =
     &["error_code", "name", "topic", "group_id", "transactional_id", "operations"];
 
-/// Kafka's codes for those who may not.
+/// Kafka's authorization error codes.
 const DENIALS: &[&str] = &["29", "30", "31", "53", "65"];
 
-/// The fields of an answer as it is printed, in no order.
+/// Returns the set of relevant fields in a pretty-printed response.
 pub(super) fn facts(answer: &str) -> BTreeSet<String> {
     let fields = fields(answer);
     let is_denied =
@@ -60,7 +60,7 @@ pub(super) fn facts(answer: &str) -> BTreeSet<String> {
     .collect()
 }
 
-/// Names and values. An optional value has a line of its own.
+/// Parses the field names and values. An optional value is on a separate line.
 fn fields(answer: &str) -> Vec<(&str, &str)> {
     let mut lines = answer.lines().map(|line| line.trim().trim_end_matches(','));
     let mut fields = Vec::new();

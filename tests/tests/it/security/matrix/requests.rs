@@ -1,5 +1,5 @@
-//! For each API requests that name something of their sender, in any version. They change little: most
-//! only validate, or name a producer that is not known.
+//! Requests for every API and version that refer to the caller's resources. They change little: most only validate or
+//! use an unknown producer.
 
 mod access;
 mod cluster;
@@ -9,7 +9,7 @@ mod shares;
 
 use super::caller::{Caller, Own};
 
-/// Asks those APIs that it knows, by their name and version, and says whether it knows this one.
+/// Sends the requests for an API and version. Returns `false` if it does not cover that API.
 type Ask = fn(&mut Caller<'_>, &str, i16, &Own) -> bool;
 
 const ALL: [Ask; 18] = [
@@ -33,10 +33,10 @@ const ALL: [Ask; 18] = [
     shares::states,
 ];
 
-/// Asks an API in each way that needs other rights.
+/// Sends one request for each variant of an API that needs different permissions.
 ///
 /// # Panics
-/// For an API that has no requests here.
+/// If the API has no requests here.
 pub(super) fn ask(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) {
     assert!(
         ALL.iter().any(|ask| ask(caller, api, version, own)),

@@ -1,4 +1,4 @@
-//! The table of served APIs, as far as Kafka has it too: what is asked before a request is answered.
+//! The served APIs that Kafka also has, with the permissions that each one checks.
 
 use broker_security::ResourceType;
 use broker_server::api::check::Question;
@@ -14,10 +14,10 @@ pub(super) struct Row {
     pub(super) questions: Vec<Question>,
 }
 
-/// Kafka has these only where a plugin takes what clients push.
+/// Kafka serves these only with a telemetry plugin.
 const BY_PLUGIN: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 
-/// All rows but those for other nodes, which Kafka does not have.
+/// Returns all APIs except the quorum and telemetry APIs.
 pub(super) fn read() -> Vec<Row> {
     let is_kafkas = |api: &&Api| api.serves != Serves::Quorum && !BY_PLUGIN.contains(&api.key);
     APIS.iter().filter(is_kafkas).map(row).collect()
@@ -25,7 +25,7 @@ pub(super) fn read() -> Vec<Row> {
 
 fn row(api: &'static Api) -> Row {
     let mut questions = api.check.questions().to_vec();
-    // Nobody here has logged in, so these are refused before. `security/delegation_tokens.rs` asks them.
+    // Unauthenticated callers are rejected before these checks. `security/delegation_tokens.rs` covers them.
     questions
         .retain(|(_, kind)| ![ResourceType::DelegationToken, ResourceType::User].contains(kind));
     if api.key == ApiKey::ExpireDelegationToken {

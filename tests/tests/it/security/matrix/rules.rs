@@ -1,4 +1,4 @@
-//! Who asks, and the rules that say what he may.
+//! The caller identities and their ACLs.
 
 use super::caller::Own;
 use super::rows::Row;
@@ -20,7 +20,7 @@ const ALLOW: i8 = 3;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 
-/// The kinds of resources that somebody without a name can have rights to.
+/// The resource types for which an anonymous user can have permissions.
 const KINDS: [ResourceType; 4] = [
     ResourceType::Topic,
     ResourceType::Group,
@@ -28,16 +28,16 @@ const KINDS: [ResourceType; 4] = [
     ResourceType::TransactionalId,
 ];
 
-/// What one may do.
+/// The permissions of one identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rights {
     None,
     All,
-    /// This alone, to everything of the kind.
+    /// Only this permission, for all resources of its type.
     Only(Question),
-    /// This alone, to what the requests name.
+    /// Only this permission, for the caller's own resource.
     OnlyTo(Question),
-    /// This alone, to what begins like it.
+    /// Only this permission, for a prefix of the caller's own resource.
     OnlyBelow(Question),
     AllBut(Question),
 }
@@ -51,8 +51,8 @@ pub(super) struct Who {
 }
 
 impl Rights {
-    /// Whether the answers of an API could depend on them. A right that an API does not ask for is
-    /// tried too: it must not help.
+    /// Returns whether to test an API with these permissions. An unrelated permission is tested too, because it must
+    /// not grant access.
     pub(super) fn matter_to(&self, row: &Row) -> bool {
         match self {
             Self::None | Self::All | Self::Only(_) => true,
@@ -63,7 +63,7 @@ impl Rights {
     }
 }
 
-/// Everybody whose rights differ in something that an API asks.
+/// Returns one identity for each combination of permissions to test.
 pub(super) fn everybody(rows: &[Row]) -> Vec<Who> {
     let questions: BTreeSet<Question> =
         rows.iter().flat_map(|row| row.questions.iter().copied()).collect();
@@ -95,7 +95,7 @@ fn name(rights: &Rights) -> String {
     }
 }
 
-/// Makes everybody's rules and topics.
+/// Creates the ACLs and topics of all identities.
 pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
     let mut operator = close(bootstrap);
     create(&mut operator, everybody.iter().flat_map(rules).collect());
@@ -109,7 +109,7 @@ pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
     let created = operator.call(7, &create_topics::Request { topics, ..Default::default() });
     let init = init_producer_id::Request { transactional_id: None, ..Default::default() };
     let _ = settled(|| operator.call(4, &init).error_code);
-    // Or the first who asks has its topic made, which the next ones see or not.
+    // Otherwise the first caller would create the state topic, and later responses would depend on timing.
     wait_for_coordinator(&mut operator, OF_SHARE, &format!("any:{}:0", Uuid::ONE));
     for who in &*everybody {
         wait_for_coordinator(&mut operator, OF_GROUP, &who.own.group);
@@ -131,7 +131,7 @@ pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
     }
 }
 
-/// Makes the first rules of a broker that lets everybody in until then: for who makes them, and no other.
+/// Creates the first ACLs, which end the default access and allow only the operator's address.
 pub(super) fn close(bootstrap: &str) -> Client {
     let mut operator = Client::connect(bootstrap);
     create(&mut operator, all_of("127.0.0.1"));

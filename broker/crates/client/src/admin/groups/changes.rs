@@ -1,4 +1,4 @@
-//! Moving a group that nobody is in to other offsets, and deleting it.
+//! Commits offsets for inactive groups and deletes groups.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::offset_commit::{
@@ -11,10 +11,10 @@ use crate::admin::asking::by_topic;
 use crate::admin::offsets::Offsets;
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 
-/// Has a group go on at these offsets when it has members again.
+/// Sets the offsets from which an inactive group resumes.
 ///
 /// # Errors
-/// The group has members now: only they may commit.
+/// The group has active members, or the coordinator rejects the commit.
 pub async fn commit(
     cluster: &Cluster,
     group: &GroupDescription,
@@ -24,9 +24,9 @@ pub async fn commit(
     if kind == Some(GroupKind::Share) {
         return share::begin(cluster, group, offsets).await;
     }
-    /// The newest version that names topics.
+    /// The last version that identifies topics by name.
     const BY_NAME: i16 = 9;
-    /// Who commits is no member.
+    /// The generation that marks a commit from outside the group.
     const NOBODY: i32 = -1;
     let topic = |(name, partitions): (&str, Vec<i32>)| OffsetCommitRequestTopic {
         name: name.into(),
@@ -58,7 +58,10 @@ pub async fn commit(
     cluster.persist(ask).await
 }
 
-/// Deletes a group that nobody is in, with its offsets.
+/// Deletes an inactive group and its offsets.
+///
+/// # Errors
+/// The group has members or does not exist, or the request fails.
 pub async fn delete(cluster: &Cluster, group: &str) -> Result<(), ClusterError> {
     let request = delete_groups::Request { groups_names: vec![group.into()] };
     let coordinator = To::Coordinator(Coordinated::Group, group);

@@ -1,4 +1,4 @@
-//! How far groups have read, and how much is left: for each partition, each topic, and each group as one number.
+//! Computes consumer lag per partition, topic and group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,31 +12,32 @@ use super::{DEAD, GroupDescription, GroupKind, Member, about, describe};
 use crate::admin::offsets::{self, At, Offsets};
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 
-/// Of so many groups the offsets are asked for at the same time.
+/// The maximum number of groups queried concurrently.
 const ASKED_MAX: usize = 100;
 
-/// What a group has left to read.
+/// The lag of a group, in records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GroupLag {
     pub group: String,
     pub state: String,
-    /// Of all topics. None: it is not known for any partition.
+    /// The total over all topics. `None` if no partition's lag is known.
     pub lag: Option<i64>,
     pub topics: Vec<TopicLag>,
 }
 
 impl GroupLag {
-    /// Whether there is such a group, or has been: what it has read is remembered for a while.
+    /// Returns whether the group exists or still has committed offsets.
     pub fn is_there(&self) -> bool {
         self.state != DEAD || !self.topics.is_empty()
     }
 
-    /// The partitions that its sum leaves out, because nobody leads them now.
+    /// Returns the leaderless partitions, which the total omits.
     pub fn unserved(&self) -> impl Iterator<Item = TopicPartition> {
         self.topics.iter().flat_map(TopicLag::unserved)
     }
 }
 
+/// A group's lag on one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TopicLag {
     pub topic: String,
@@ -44,32 +45,36 @@ pub struct TopicLag {
     pub partitions: Vec<PartitionLag>,
 }
 
+/// A group's lag on one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PartitionLag {
     pub partition: i32,
-    /// Where the group goes on. None: it has committed nothing here.
+    /// `None` if the group has no committed offset for this partition.
     pub committed_offset: Option<i64>,
-    /// None: the partition is not served now, or is gone.
+    /// `None` if the partition has no leader or was deleted.
     pub end_offset: Option<i64>,
     pub lag: Option<i64>,
-    /// It is there and nobody leads it now: more may be left than the sums say.
+    /// The partition exists but has no leader, so the totals may be too low.
     #[serde(rename = "unserved")]
     pub is_unserved: bool,
-    /// The member that reads it, if that is one.
+    /// The assigned member, if there is exactly one.
     pub member: Option<String>,
-    /// How many read it.
+    /// The number of assigned members.
     pub members: usize,
 }
 
 impl TopicLag {
-    /// The partitions that its sum leaves out, because nobody leads them now.
+    /// Returns the leaderless partitions, which the total omits.
     pub fn unserved(&self) -> impl Iterator<Item = TopicPartition> {
         let unserved = self.partitions.iter().filter(|one| one.is_unserved);
         unserved.map(|one| TopicPartition::new(self.topic.as_str(), one.partition))
     }
 }
 
-/// Where a group goes on.
+/// Returns a group's committed offsets, or the start offsets of a share group.
+///
+/// # Errors
+/// The coordinator is unreachable or rejects the request.
 pub async fn committed(
     cluster: &Cluster,
     group: &GroupDescription,
@@ -80,7 +85,7 @@ pub async fn committed(
     }
 }
 
-/// Who is in a group, and how far it has come.
+/// Fetches a group's description and offsets.
 async fn look(
     cluster: &Cluster,
     group: &str,
@@ -96,7 +101,7 @@ async fn look(
 }
 
 async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, ClusterError> {
-    /// The newest version for one group, which every broker knows.
+    /// The last single-group version, which all brokers support.
     const OF_ONE_GROUP: i16 = 7;
     let request =
         offset_fetch::Request { group_id: group.into(), topics: None, ..Default::default() };
@@ -116,7 +121,10 @@ async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, Clust
     Ok(offsets)
 }
 
-/// What these groups have left to read, in this order.
+/// Returns the lag of each group, in the order given.
+///
+/// # Errors
+/// A request to a coordinator or partition leader fails.
 pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, ClusterError> {
     let mut known: BTreeMap<usize, (GroupDescription, Progress)> = BTreeMap::new();
     let mut asked = JoinSet::new();
@@ -137,10 +145,10 @@ pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, 
     Ok(known.values().map(|(described, progress)| of_group(described, progress, &ends)).collect())
 }
 
-/// Where partitions end, as far as somebody says it.
+/// The end offsets of a set of partitions.
 struct Ends {
     known: Offsets,
-    /// Those that are there and that nobody leads now. Others are gone, and their records with them.
+    /// Partitions that exist but have no leader. Partitions in neither field were deleted.
     unserved: BTreeSet<TopicPartition>,
 }
 
@@ -168,12 +176,12 @@ impl Ends {
 fn joined<T>(
     ended: Result<Result<T, ClusterError>, tokio::task::JoinError>,
 ) -> Result<T, ClusterError> {
-    // It panicked, or the runtime ends.
+    // The task panicked or the runtime is shutting down.
     ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
 fn of_group(group: &GroupDescription, progress: &Progress, ends: &Ends) -> GroupLag {
-    // A task of Kafka Streams may have a number that not all of its topics have.
+    // A Kafka Streams task can have a partition number that some of its source topics lack.
     let is_there =
         |one: &TopicPartition| ends.known.contains_key(one) || ends.unserved.contains(one);
     let mut partitions: BTreeSet<TopicPartition> = group.assigned().filter(is_there).collect();
@@ -209,7 +217,7 @@ fn of_partition(
 ) -> PartitionLag {
     let committed = progress.starts.get(partition).copied();
     let end = ends.known.get(partition).copied();
-    // A topic that was made anew may end before what was committed to the old one.
+    // A recreated topic can end before the offset committed for the old topic.
     let behind = committed.zip(end).map(|(committed, end)| (end - committed).max(0));
     let readers: Vec<&Member> = group.readers(partition).collect();
     PartitionLag {
@@ -223,7 +231,7 @@ fn of_partition(
     }
 }
 
-/// The sum of what is known, if anything is.
+/// Sums the known values. Returns `None` if there are none.
 fn sum(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
     lags.flatten().reduce(|sum, lag| sum.saturating_add(lag))
 }
@@ -261,13 +269,13 @@ mod tests {
             (lag.lag, &topics[..]),
             (Some(10), &[("a", Some(10)), ("b", None), ("gone", None)][..])
         );
-        // What was deleted does not come back; what nobody leads now does.
+        // A leaderless partition is reported, but a deleted one is not.
         assert_eq!(lag.unserved().collect::<Vec<_>>(), [TopicPartition::new("b", 0)]);
         let of = |one: &PartitionLag| (one.partition, one.lag, one.member.is_some());
         let partitions: Vec<_> = lag.topics[0].partitions.iter().map(of).collect();
         assert_eq!(partitions, [(0, Some(10), true), (1, Some(0), false), (2, None, true)]);
 
-        // In a share group nobody is the one who reads it.
+        // A partition shared by several members has no single owner.
         group.members.push(group.members[0].clone());
         let shared = &of_group(&group, &progress, &ends).topics[0].partitions[0];
         assert_eq!((shared.members, &shared.member), (2, &None));

@@ -1,5 +1,4 @@
-//! Share groups (KIP-932): their members read the same partitions together, and the group remembers for each from where
-//! on records are still to be dealt with.
+//! Describes share groups (KIP-932), and reads and alters their start offsets.
 
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -15,11 +14,11 @@ use crate::admin::asking::by_topic;
 use crate::admin::offsets::Offsets;
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 
-/// How far a group has come.
+/// A group's position in each partition.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) starts: Offsets,
-    /// Records that are left, as far as the broker says it: behind the start some may be done already.
+    /// The lag, where the broker reports it. Some records after the start offset may already be acknowledged.
     pub(super) left: Offsets,
 }
 
@@ -75,7 +74,7 @@ pub(super) async fn progress(cluster: &Cluster, group: &str) -> Result<Progress,
     cluster.persist(ask).await
 }
 
-/// Has the group begin at these offsets.
+/// Sets the start offsets of a share group.
 pub(super) async fn begin(
     cluster: &Cluster,
     group: &str,

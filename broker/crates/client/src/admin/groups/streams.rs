@@ -1,4 +1,4 @@
-//! Groups of Kafka Streams (KIP-1071): their members have tasks, each of which reads a partition of several topics.
+//! Describes streams groups (KIP-1071). Each task reads the same partition number of several topics.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +7,7 @@ use protocol_codec::messages::streams_group_describe::{self, TaskIds, Topology};
 use super::{GroupDescription, GroupKind, Member, about, host};
 use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
 
-/// The topics that the tasks of each part of a topology read.
+/// The source topics of each subtopology.
 type Sources = HashMap<String, Vec<String>>;
 
 pub(super) async fn describe(
@@ -46,7 +46,7 @@ fn sources(topology: Topology) -> Sources {
     part.collect()
 }
 
-/// The partitions that belong to these tasks.
+/// Returns the partitions that these tasks read.
 fn read(tasks: &[TaskIds], sources: &Sources) -> BTreeMap<String, Vec<i32>> {
     let mut read: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for task in tasks {

@@ -1,12 +1,12 @@
-//! The records of several partitions in one row, by time. Those of a partition keep their order, though producers may
-//! give them any time, so that the next page begins where this one ends.
+//! Merges the records of several partitions by timestamp. Each partition keeps its offset order even if timestamps are
+//! out of order, so that the next page starts exactly where this one ends.
 
 use std::collections::VecDeque;
 
 use super::partition::Seen;
 use super::{Page, Record};
 
-/// The first records of all; those that are cut off come with the next page.
+/// Takes the oldest records. The rest are left for the next page.
 pub(super) fn oldest(seen: Vec<Seen>, records_max: usize) -> Page {
     let (mut page, mut rows) = gather(seen);
     while page.records.len() < records_max
@@ -21,7 +21,7 @@ pub(super) fn oldest(seen: Vec<Seen>, records_max: usize) -> Page {
     page
 }
 
-/// The last ones; those that are cut off come with the page before.
+/// Takes the newest records. The rest are left for the previous page.
 pub(super) fn youngest(seen: Vec<Seen>, records_max: usize) -> Page {
     let (mut page, mut rows) = gather(seen);
     while page.records.len() < records_max
@@ -50,7 +50,7 @@ fn gather(seen: Vec<Seen>) -> (Page, Vec<VecDeque<Record>>) {
     (page, rows)
 }
 
-/// The row whose record at one end comes first.
+/// Returns the queue whose record at the given end ranks highest.
 fn next(
     rows: &mut [VecDeque<Record>],
     end: impl Fn(&VecDeque<Record>) -> Option<&Record>,
@@ -65,7 +65,7 @@ mod tests {
     use super::super::partition::Span;
     use super::*;
 
-    /// A partition with records at these times, from offset 10 on.
+    /// Builds a scan with records at these timestamps, starting at offset 10.
     fn seen(partition: i32, times: &[i64]) -> Seen {
         let record = |(offset, timestamp): (i64, &i64)| Record {
             partition,

@@ -1,4 +1,4 @@
-//! Looking into one partition: committed records only, and of what is large no more than is shown.
+//! Scans one partition for the topic browser. Reads only committed records and truncates large ones.
 
 use std::io;
 use std::sync::LazyLock;
@@ -21,10 +21,10 @@ use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::list_offsets::Isolation;
 use crate::registry;
 
-/// What is fetched at a time. A larger batch comes alone and whole.
+/// The size of one fetch. A larger batch is returned alone and in full.
 const FETCH_BYTES: i32 = 256 << 10;
 
-/// What that may decompress to. A visitor of the page chooses the topic, and others what is in it.
+/// The limit on the decompressed size of one fetch. The data is untrusted, and any console user can request it.
 const PLAIN_BYTES_MAX: usize = 64 << 20;
 
 /// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
@@ -46,18 +46,18 @@ pub(super) struct Limits {
     pub(super) kept_bytes: usize,
 }
 
-/// Offsets from one up to another.
+/// A half-open range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) from: i64,
     pub(super) to: i64,
 }
 
-/// What a look has found.
+/// The result of scanning one partition.
 #[derive(Debug)]
 pub(super) struct Seen {
     pub(super) partition: i32,
-    /// All of this was looked at.
+    /// The range that was fully scanned.
     pub(super) span: Span,
     pub(super) records: Vec<Record>,
     pub(super) looked_at: usize,
@@ -65,20 +65,20 @@ pub(super) struct Seen {
     pub(super) bytes: usize,
     /// The memory of `records`.
     pub(super) kept_bytes: usize,
-    /// There is nothing more this way, at the moment.
+    /// There are currently no more records in this direction.
     pub(super) is_last: bool,
 }
 
-/// When a look ends; the next one goes on there.
+/// When a scan stops. The next scan resumes there.
 #[derive(Clone, Copy, Debug)]
 enum End {
-    /// With the wanted number of records, or at a limit.
+    /// At the requested number of records, or at a limit.
     Enough,
     /// As soon as it is clear that the whole span exceeds a limit.
     TooLarge,
 }
 
-/// Looks from the beginning of the span on, until there are enough records.
+/// Scans from the start of the range until there are enough records.
 pub(super) async fn look_on(
     broker: &Broker,
     partition: &TopicPartition,
@@ -89,7 +89,7 @@ pub(super) async fn look_on(
     look(broker, partition, span, wanted, limits, End::Enough).await
 }
 
-/// Looks at the end of the span, and as far back as one look may go.
+/// Scans as much of the end of the range as the limits allow.
 pub(super) async fn look_back(
     broker: &Broker,
     partition: &TopicPartition,
@@ -101,7 +101,7 @@ pub(super) async fn look_back(
     loop {
         let seen = look(broker, partition, span, wanted, limits, End::TooLarge).await?;
         let length = span.to - span.from;
-        // Behind an open transaction there is nothing to be seen yet.
+        // Records after the start of an open transaction are not visible yet.
         if seen.span.to >= span.to || seen.is_last || length <= 1 {
             return Ok(Seen { span, is_last: false, ..seen });
         }
@@ -109,7 +109,7 @@ pub(super) async fn look_back(
     }
 }
 
-/// How many offsets are likely to fit into so many bytes, if they are like those that were seen.
+/// Estimates how many offsets fit into `bytes`, based on the records scanned so far.
 fn fitting(seen: &Seen, bytes: usize) -> i64 {
     let offsets = usize::try_from(seen.span.to - seen.span.from).unwrap_or_default();
     i64::try_from(offsets.saturating_mul(bytes) / seen.bytes.max(1)).unwrap_or(i64::MAX)
@@ -185,7 +185,10 @@ async fn decompress(
     task.await.map_err(|error| failed(error.to_string()))?
 }
 
-/// One record with all that is in it; none where it was cleaned away or belongs to no committed transaction.
+/// Reads one record without truncating its key or value. Returns `None` if it was compacted or is not committed.
+///
+/// # Errors
+/// The partition has no leader, or the fetch fails.
 pub async fn whole(
     cluster: &Cluster,
     partition: &TopicPartition,
@@ -209,7 +212,7 @@ async fn fetch(
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<PartitionData, ClusterError> {
-    /// The newest version that names topics, which older brokers know too.
+    /// The last version that identifies topics by name, which older brokers also support.
     const BY_NAME: i16 = 12;
     const READ_COMMITTED: i8 = 1;
     let wanted = FetchPartition {
@@ -238,7 +241,7 @@ async fn fetch(
     Ok(data)
 }
 
-/// Takes what is wanted out of an answer, and moves on to where it ends.
+/// Collects the matching records of a fetch response and advances the scan past them.
 fn read(
     data: PartitionData,
     end: i64,

@@ -1,7 +1,7 @@
-//! Where the replicas of partitions ought to be.
+//! Plans partition reassignments.
 //!
-//! What always holds of a plan: no broker has a partition twice, each partition is spread over as many racks as the
-//! available brokers allow, and nothing moves that need not.
+//! Every plan puts at most one replica of a partition on each broker, spreads each partition over as many racks as the
+//! available brokers allow, and avoids unnecessary moves.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -10,6 +10,7 @@ use storage::TopicPartition;
 
 use super::Replicas;
 
+/// A broker as the planner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
     pub id: i32,
@@ -18,15 +19,16 @@ pub struct Broker {
     pub is_fenced: bool,
 }
 
-/// What partitions are moved for.
+/// The goal of a reassignment plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// They lie on these brokers alone, and each has as many as the others.
+    /// Balance the partitions evenly across exactly these brokers.
     Spread(BTreeSet<i32>),
-    /// These brokers have none of them. What others have stays there.
+    /// Move all replicas off these brokers and leave the other replicas unchanged.
     Leave(BTreeSet<i32>),
 }
 
+/// The reason why no reassignment plan exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     #[error("broker {0} does not exist or is offline")]
@@ -37,8 +39,11 @@ pub enum PlanError {
     TooFewBrokers { partition: TopicPartition, wanted: usize, there: usize },
 }
 
-/// Where the `chosen` partitions have to move, with as many replicas as they have or with this many. Those that stay
-/// as they are are missing.
+/// Computes new replicas for the `chosen` partitions. `replicas` overrides their replication factor. Unchanged
+/// partitions are omitted from the result.
+///
+/// # Errors
+/// A target broker is unknown or fenced, or there are too few brokers.
 pub fn plan(
     brokers: &[Broker],
     now: &Replicas,
@@ -75,32 +80,32 @@ pub fn lost_racks(brokers: &[Broker], old: &[i32], new: &[i32]) -> Option<(usize
     (after < before.min(new.len())).then_some((before, after))
 }
 
-/// What brokers have of each topic, and in all.
+/// The count per broker, for each topic and in total.
 #[derive(Debug, Default)]
 struct Load<'a> {
     topics: HashMap<(&'a str, i32), i64>,
     total: HashMap<i32, i64>,
 }
 
-/// What is to be even.
+/// The count to balance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
     Topic,
-    /// As far as that leaves each topic as even as it is.
+    /// The total per broker, without unbalancing any topic.
     Total,
 }
 
-/// Of what.
+/// Whether replicas or preferred leaders are balanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Replica,
-    /// The first replicas, which are to lead. To change them moves no data.
+    /// Changing the preferred leader moves no data.
     Leader,
 }
 
 #[derive(Debug)]
 struct Plan<'a> {
-    /// Brokers that may get something, with their racks.
+    /// The brokers that may receive replicas, with their racks.
     takers: BTreeMap<i32, Option<&'a str>>,
     racks: HashMap<i32, Option<&'a str>>,
     /// The brokers that are not fenced.
@@ -111,7 +116,7 @@ struct Plan<'a> {
 }
 
 impl Load<'_> {
-    /// Of the topic first: what is busy is mostly one topic.
+    /// Returns the topic's count and the total, in that order, because traffic tends to concentrate in one topic.
     fn of(&self, topic: &str, broker: i32) -> (i64, i64) {
         let of_topic = self.topics.get(&(topic, broker)).copied().unwrap_or(0);
         (of_topic, self.total.get(&broker).copied().unwrap_or(0))
@@ -170,13 +175,13 @@ impl<'a> Plan<'a> {
         replicas.iter().take(1).for_each(|id| self.led.add(topic, *id));
     }
 
-    /// On how many racks these are. Brokers without one share one.
+    /// Counts the racks of these brokers. Brokers without a rack count as one rack.
     fn spread(&self, replicas: impl IntoIterator<Item = i32>) -> usize {
         let rack = |id| self.racks.get(&id).copied().flatten();
         replicas.into_iter().map(rack).collect::<HashSet<_>>().len()
     }
 
-    /// The broker to add to these: on a rack of its own if there is one, else whoever has least.
+    /// Picks the next replica, preferring an unused rack and then the least loaded broker.
     fn best(&self, topic: &str, others: &[i32]) -> Option<i32> {
         let free = self.takers.keys().copied().filter(|id| !others.contains(id));
         free.min_by_key(|id| {
@@ -185,8 +190,8 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Takes a partition from brokers that are to have none, and gives it as many replicas as wanted. Says whether
-    /// that has changed anything.
+    /// Removes a partition from excluded brokers and applies the replication factor. Returns whether its replicas
+    /// changed.
     fn fit(
         &mut self,
         partition: &'a TopicPartition,
@@ -197,14 +202,14 @@ impl<'a> Plan<'a> {
         let mut replicas = self.of(partition).to_vec();
         let wanted = wanted.unwrap_or(replicas.len());
         let before = replicas.clone();
-        // Who is next has the records already, and so leads sooner than a newcomer.
+        // Surviving replicas stay in front: they already have the data, so they make better leaders than new ones.
         replicas.retain(|id| match goal {
             Goal::Spread(_) => self.takers.contains_key(id),
             Goal::Leave(left) => !left.contains(id),
         });
         let is_away = |id: &i32| !self.live.contains(id);
         if replicas.len() > wanted.max(1) {
-            // Who is away may not have all, and may never come back.
+            // Drop offline replicas first, because they may be behind and may never return.
             replicas.sort_by_key(is_away);
         }
         while replicas.len() > wanted.max(1) {
@@ -226,7 +231,7 @@ impl<'a> Plan<'a> {
         Ok(is_changed)
     }
 
-    /// Puts a replica that shares its rack with another one on a rack that has none, if there is one.
+    /// Moves replicas that share a rack to unused racks, where possible.
     fn part_racks(&mut self, partition: &'a TopicPartition) {
         for at in 0..self.of(partition).len() {
             let replicas = self.of(partition);
@@ -242,22 +247,22 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Moves from who has most to who has least, until nobody has two more than another one who could take it.
+    /// Moves load from the fullest to the emptiest brokers until no allowed move closes a gap of two or more.
     ///
-    /// It ends: each step makes the topics more even, or leaves them so and makes the sum more even.
+    /// This terminates because each step improves either a topic's balance, or the total without harming any topic.
     fn even_out(&mut self, partitions: &[&'a TopicPartition], part: Part) {
         loop {
             for of_topic in partitions.chunk_by(|one, other| one.topic == other.topic) {
                 self.even_out_by(of_topic, Measure::Topic, part);
             }
-            // What that moves may let a topic become more even yet.
+            // Balancing the total can enable further moves within a topic.
             if !self.even_out_by(partitions, Measure::Total, part) {
                 return;
             }
         }
     }
 
-    /// Says whether it has moved anything.
+    /// Returns whether anything moved.
     fn even_out_by(
         &mut self,
         partitions: &[&'a TopicPartition],
@@ -296,7 +301,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Whether that harms neither the evenness of its topic nor its spread over racks.
+    /// Returns whether a transfer preserves the topic's balance and the partition's rack spread.
     fn may_hand_over(&self, partition: &TopicPartition, from: i32, to: i32, part: Part) -> bool {
         let replicas = self.of(partition);
         let of_topic = |id| self.load(part).of(&partition.topic, id).0;
@@ -313,7 +318,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The second takes the place of the first.
+    /// Replaces `from` with `to` in the partition's replica list.
     fn hand_over(&mut self, partition: &'a TopicPartition, from: i32, to: i32, part: Part) {
         let swap = |id: &i32| match *id {
             id if id == from => to,

@@ -1,4 +1,4 @@
-//! Making topics, giving them more partitions, and deleting them.
+//! Creates and deletes topics, and adds partitions.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::admin::TIMEOUT_MS;
 use crate::admin::offsets::{self, At};
 use crate::cluster::{Cluster, ClusterError, To, check};
 
-/// A topic that is to be. What is None is as the cluster has it by default.
+/// A topic to create. `None` selects the cluster's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
     pub name: String,
@@ -21,23 +21,26 @@ pub struct NewTopic {
     pub configs: BTreeMap<String, String>,
 }
 
-/// What has become of it.
+/// The result of creating a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CreatedTopic {
     pub name: String,
-    /// None, as the replicas: who has created it may not see its configs.
+    /// This and the replication factor are `None` if the default was used and the user may not describe the configs.
     pub partitions: Option<i32>,
     pub replication_factor: Option<i16>,
 }
 
-/// Creates a topic, or only says whether it could. When it returns the topic can be used, unless who creates it may
-/// not see it.
+/// Creates a topic, or only validates the request in a dry run. Waits until the topic is usable, unless the user may
+/// not describe it.
+///
+/// # Errors
+/// The CreateTopics request fails.
 pub async fn create(
     cluster: &Cluster,
     topic: &NewTopic,
     is_dry_run: bool,
 ) -> Result<CreatedTopic, ClusterError> {
-    /// As the cluster has it.
+    /// Selects the cluster's default.
     const DEFAULT: i16 = -1;
     let config = |(name, value): (&String, &String)| CreatableTopicConfig {
         name: name.as_str().into(),
@@ -70,14 +73,13 @@ pub async fn create(
         created.replication_factor = replicas.or(created.replication_factor);
     }
     if !is_dry_run {
-        // It is there, whatever keeps others from seeing it.
+        // The topic exists even if this check fails.
         let _unseen = cluster.persist(|| is_served(cluster, &topic.name)).await;
     }
     Ok(created)
 }
 
-/// Whether all partitions of a new topic are served. A cluster says that there is one before its brokers have
-/// heard of it.
+/// Checks that all partitions of a new topic are online. The controller confirms a topic before brokers apply it.
 async fn is_served(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
     let later = |error: ClusterError| match error.code() {
         Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -89,7 +91,10 @@ async fn is_served(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
     offsets::find_now(cluster, &partitions, At::End).await.map(|_| ()).map_err(later)
 }
 
-/// Gives a topic more partitions. It never has fewer again.
+/// Increases a topic's partition count to `count`. This cannot be undone.
+///
+/// # Errors
+/// The CreatePartitions request fails.
 pub async fn set_partitions(
     cluster: &Cluster,
     name: &str,
@@ -109,9 +114,12 @@ pub async fn set_partitions(
     })
 }
 
-/// Deletes a topic with all that is in it.
+/// Deletes a topic and its records.
+///
+/// # Errors
+/// The DeleteTopics request fails.
 pub async fn delete(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
-    /// The newest version that takes names alone.
+    /// The last version that identifies topics only by name.
     const BY_NAME: i16 = 5;
     let request = delete_topics::Request {
         topic_names: vec![name.into()],

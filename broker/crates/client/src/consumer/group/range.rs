@@ -1,20 +1,20 @@
-//! The assignment `range`: of each topic a member gets neighbouring partitions.
+//! The `range` assignor, which gives each member consecutive partitions of each topic.
 
 use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 
-/// A member of the group, and what it wants to read.
+/// A group member and its subscription.
 #[derive(Clone, Debug)]
 pub(super) struct Subscriber {
     pub(super) id: StrBytes,
-    /// Its name, if it keeps one over restarts. It decides the order, so that such a member gets the same again.
+    /// The `group.instance.id`. Members are sorted by it, so a static member keeps its partitions across restarts.
     pub(super) instance: Option<StrBytes>,
     pub(super) topics: Vec<StrBytes>,
 }
 
-/// What each member gets, also those that get nothing.
+/// Returns the assignment of every member, including empty ones.
 pub(super) fn assign(
     subscribers: &[Subscriber],
     partitions: &BTreeMap<StrBytes, usize>,

@@ -1,4 +1,4 @@
-//! Every key that is acted on has a test that shows what it does. This is the list of them.
+//! Checks that every implemented config key has a test of its effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,9 +6,8 @@ use std::path::Path;
 
 use super::*;
 
-/// Keys, and the file and the test that show their effect. A topic's key speaks for the broker's
-/// keys that hold its default: `every_acted_on_key_of_logs_changes_its_own_field` shows that they
-/// end in the same setting of the log.
+/// Config keys, with the file and the name of the test of their effect. A topic key also covers the broker keys that
+/// hold its default: `each_implemented_log_key_changes_its_own_field` shows that they set the same field.
 #[rustfmt::skip]
 const SHOWN: &[(&str, &str, &str)] = &[
     ("advertised.listeners auto.create.topics.enable broker.rack delete.topic.enable \

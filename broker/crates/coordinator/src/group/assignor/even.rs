@@ -1,12 +1,12 @@
-//! Partitions dealt out evenly among members of whom each may have every one of them.
+//! Distributes partitions evenly among members that subscribe to the same topics.
 //!
-//! A partition has one member, or several that share it. What holds then:
+//! Each partition gets one member, or a fixed number of members that share it. The result guarantees that:
 //!
-//! - the numbers of partitions of two members differ by one at most
-//! - no fewer partitions stay where they were than that allows
+//! - the partition counts of two members differ by at most one
+//! - as few partitions as possible move
 //!
-//! As far as these leave a choice, a member gets partitions with a replica in its rack, and of every
-//! topic about as many as the others: a busy topic is nobody's alone.
+//! Within these rules, a member gets partitions with a replica in its rack and an even share of each topic, so that a
+//! busy topic does not end up on one member.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,13 +17,12 @@ use super::holder::Holder;
 
 pub(super) type Topics<'a> = BTreeMap<Uuid, &'a Topic>;
 
-/// How many partitions there are to deal out.
+/// Returns the number of assignable partitions.
 pub(super) fn partition_count(topics: &Topics<'_>) -> usize {
     topics.values().map(|topic| topic.partitions().count()).sum()
 }
 
-/// Deals `topics` out among those of `holders` whose places are in `players`, each partition to
-/// `sharing` of them.
+/// Assigns each partition of `topics` to `sharing` members. `members` holds indexes into `assignments`.
 pub(super) fn deal(
     holders: &mut [Holder<'_>],
     players: &[usize],
@@ -50,9 +49,9 @@ struct Table<'a, 'h> {
     topics: &'a Topics<'a>,
     /// How many members each partition still needs.
     lacking: BTreeMap<Uuid, Vec<usize>>,
-    /// What every member gets.
+    /// The minimum number of partitions per member.
     least: usize,
-    /// How many may have one more.
+    /// The number of members that may get one extra partition.
     extra: usize,
 }
 
@@ -61,10 +60,10 @@ fn lacking(topic: &Topic, sharing: usize) -> Vec<usize> {
 }
 
 impl Table<'_, '_> {
-    /// Leaves a member as much of what it has as it may keep; how many partitions that is.
+    /// Keeps the member's partitions up to its quota and returns how many it keeps.
     fn keep(&mut self, player: usize) -> usize {
         let mut held = self.by_worth(player);
-        // What enough others have already goes first.
+        // First revoke the partitions that already have enough members.
         held.retain(|&(.., topic_id, partition)| {
             let is_free = self.lacking(topic_id, partition).is_some_and(|lacking| *lacking > 0);
             if !is_free {
@@ -89,8 +88,8 @@ impl Table<'_, '_> {
         held.len()
     }
 
-    /// What a member has of these topics: first what lies in its rack; one of each topic, then the second
-    /// of each. The last are those to give up.
+    /// Returns the member's partitions, with those to revoke first at the end. Rack-local partitions come first, and
+    /// topics are interleaved.
     fn by_worth(&self, player: usize) -> Vec<(bool, usize, Uuid, i32)> {
         let holder = &self.holders[player];
         let rack = holder.member.rack.as_ref();
@@ -111,7 +110,7 @@ impl Table<'_, '_> {
         self.lacking.get_mut(&topic_id)?.get_mut(usize::try_from(partition).ok()?)
     }
 
-    /// Gives what lacks members to those with the fewest, in turn. `counts` is what each has.
+    /// Assigns the remaining partitions round-robin to members below quota. `counts` holds (member, partition count).
     fn fill(&mut self, counts: &[(usize, usize)]) {
         let mut open = Vec::new();
         for (topic_id, lacking) in &self.lacking {
@@ -143,7 +142,7 @@ impl Table<'_, '_> {
         open.retain(|&(topic_id, partition)| !self.hand(room, None, topic_id, partition));
     }
 
-    /// Whether somebody takes it: in one of these racks, if any are given.
+    /// Assigns a partition to the next member, restricted to `racks` if given. Returns whether one was available.
     fn hand(
         &mut self,
         room: &mut Room<'_>,
@@ -159,10 +158,10 @@ impl Table<'_, '_> {
     }
 }
 
-/// Who may take how many more, in turn, by rack.
+/// Per-rack round-robin queues of members and their remaining capacity.
 struct Room<'a> {
     by_rack: BTreeMap<Option<&'a StrBytes>, VecDeque<(usize, usize)>>,
-    /// How many all of them together may take.
+    /// The total remaining capacity.
     left: usize,
 }
 
@@ -180,7 +179,7 @@ impl<'a> Room<'a> {
         Self { by_rack, left }
     }
 
-    /// Whose turn it is, out of the rack where most wait.
+    /// Returns the next eligible member, preferring the rack with the longest queue.
     fn next(
         &mut self,
         racks: Option<&BTreeSet<StrBytes>>,

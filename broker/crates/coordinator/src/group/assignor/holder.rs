@@ -1,4 +1,4 @@
-//! What each member has while an assignor works: at first what it had before and may keep.
+//! A member's partitions while an assignor runs, starting from the still valid part of its previous assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use super::{Assignment, Group, Member, Partitions};
 pub(super) struct Holder<'a> {
     pub(super) id: &'a StrBytes,
     pub(super) member: &'a Member,
-    /// The member's own until something changes.
+    /// Shared with the member's previous assignment until the first change.
     partitions: Arc<Partitions>,
 }
 
-/// All members, without the partitions that they may not have any more.
+/// Returns each member's previous assignment, without deleted, withheld or unsubscribed partitions.
 pub(super) fn holders(group: &Group) -> Vec<Holder<'_>> {
     group.members.iter().map(|(id, member)| Holder::new(group, id, member)).collect()
 }
@@ -33,7 +33,7 @@ impl<'a> Holder<'a> {
         holder
     }
 
-    /// Asks once for each partition.
+    /// Keeps the partitions that `may_stay` accepts. Calls it exactly once per partition.
     pub(super) fn retain(&mut self, mut may_stay: impl FnMut(Uuid, i32) -> bool) {
         let all = self.partitions.iter().flat_map(|(id, held)| held.iter().map(|p| (*id, *p)));
         let leaving: Vec<_> = all.filter(|(id, partition)| !may_stay(*id, *partition)).collect();
@@ -46,7 +46,7 @@ impl<'a> Holder<'a> {
         &self.partitions
     }
 
-    /// How many partitions it has.
+    /// Returns the number of partitions.
     pub(super) fn count(&self) -> usize {
         self.partitions.values().map(BTreeSet::len).sum()
     }

@@ -1,8 +1,7 @@
-//! `range`: each topic is cut into one piece for each of its subscribers, in the same order of members.
+//! The `range` assignor: splits each topic into one contiguous range per subscriber, in a fixed member order.
 //!
-//! Topics with as many partitions and the same subscribers are co-partitioned so: who has partition 3 of
-//! one has it of the others, which joins need. Static members come first, by their instance id: a new
-//! member id after a restart moves nothing.
+//! Topics with the same partition count and subscribers are co-partitioned, which joins require. Static members come
+//! first, sorted by instance ID, so a new member ID after a restart moves no partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,12 +27,12 @@ pub(super) fn assign(group: &Group) -> Assignment {
 
 fn in_order(group: &Group) -> Vec<(&StrBytes, &Member)> {
     let mut members: Vec<_> = group.members.iter().collect();
-    // `None` would come first.
+    // Sort dynamic members last, although `None` orders before `Some`.
     members.sort_by_key(|(id, member)| (member.instance_id.is_none(), &member.instance_id, *id));
     members
 }
 
-/// What is left of a topic, and for how many.
+/// A topic's unassigned partitions and the number of subscribers that still need a range.
 struct Pieces {
     partitions: Vec<i32>,
     given: usize,
@@ -55,7 +54,7 @@ fn pieces(group: &Group) -> BTreeMap<Uuid, Pieces> {
 }
 
 impl Pieces {
-    /// The larger pieces come first: what is left, in equal parts, rounded up.
+    /// Returns the next range: an equal share of the remainder, rounded up, so larger ranges come first.
     fn next(&mut self) -> BTreeSet<i32> {
         let rest = self.partitions.get(self.given..).unwrap_or_default();
         let length = rest.len().div_ceil(self.subscribers_left.max(1));

@@ -1,5 +1,5 @@
-//! `simple`, the assignor of share groups (KIP-932): each partition has one member, or as many as it
-//! takes for every member to have one.
+//! The `simple` assignor of share groups (KIP-932). Partitions are shared only as far as needed to give every member
+//! one.
 
 use super::even::{Topics, deal, partition_count};
 use super::holder::{Holder, assignment, holders};
@@ -12,7 +12,7 @@ pub(super) fn assign(group: &Group) -> Assignment {
         share(&mut holders, &all, &topics);
         return assignment(holders);
     }
-    // With different subscriptions each topic is dealt out by itself, to those with the least so far.
+    // With different subscriptions, distribute each topic separately, least loaded members first.
     for (topic_id, topic) in &group.topics {
         let mut subscribers: Vec<_> = holders
             .iter()

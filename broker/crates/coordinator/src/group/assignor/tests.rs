@@ -1,4 +1,4 @@
-//! What each assignor promises, for random groups that change from one assignment to the next.
+//! Property tests of the assignors, with random groups that change between assignments.
 
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
@@ -32,11 +32,11 @@ fn topic() -> impl Strategy<Value = Topic> {
 }
 
 fn subscription() -> impl Strategy<Value = Arc<BTreeSet<Uuid>>> {
-    // One more than there are: it does not exist.
+    // The range includes one topic that does not exist.
     btree_set((0..=TOPICS).prop_map(topic_id), 0..=5).prop_map(Arc::new)
 }
 
-/// Members with equal subscriptions, or each with its own.
+/// Generates members with either equal or independent subscriptions.
 fn members() -> impl Strategy<Value = BTreeMap<StrBytes, Member>> {
     let member = (any::<Option<u8>>(), 0..4u8, subscription());
     let all = btree_map(0..12u8, member, 0..12);
@@ -62,7 +62,7 @@ fn group() -> impl Strategy<Value = Group> {
     })
 }
 
-/// The group with what `assignment` gave those who are still there.
+/// Gives the group's members their partitions from a previous `assignment`.
 fn with(mut group: Group, assignment: &Assignment) -> Group {
     for (member_id, member) in &mut group.members {
         member.assigned = assignment.get(member_id).cloned().unwrap_or_default();
@@ -83,7 +83,7 @@ fn spread(loads: impl IntoIterator<Item = usize>) -> usize {
     loads.iter().max().unwrap_or(&0) - loads.iter().min().unwrap_or(&0)
 }
 
-/// How many have each partition that somebody is subscribed to; and nobody has any other.
+/// Counts the owners of each subscribed partition, and asserts that no other partition is assigned.
 fn holders_of_each(group: &Group, assignment: &Assignment) -> BTreeMap<(Uuid, i32), usize> {
     let mut holders = BTreeMap::new();
     for topic_id in group.members.values().flat_map(|member| member.topics.iter()) {
@@ -104,7 +104,7 @@ fn holders_of_each(group: &Group, assignment: &Assignment) -> BTreeMap<(Uuid, i3
     holders
 }
 
-/// The least sum of squared loads, by trying everything.
+/// Returns the minimum sum of squared loads, by brute force.
 fn least_squares(choices: &[Vec<usize>], loads: &mut Vec<usize>) -> usize {
     let Some((first, rest)) = choices.split_first() else {
         return loads.iter().map(|load| load * load).sum();
@@ -131,7 +131,7 @@ proptest! {
         }
     }
 
-    /// Also where two members come with the same partition: nothing is taken for granted.
+    /// The previous assignment may be invalid, for example with two owners of one partition.
     #[test]
     fn whatever_members_have_before_nobody_shares_after(
         group in group(),
@@ -157,7 +157,7 @@ proptest! {
         }
     }
 
-    /// With equal subscriptions: nobody has two more than another, and no partition moves for nothing.
+    /// With equal subscriptions, loads differ by at most one and no partition moves unnecessarily.
     #[test]
     fn uniform_is_even_and_moves_as_little_as_that_allows(first in group(), then in group()) {
         prop_assume!(then.common_topics().is_some());
@@ -178,7 +178,7 @@ proptest! {
         prop_assert_eq!(stayed.sum::<usize>(), could_stay);
     }
 
-    /// Whatever the subscriptions, in a small world where everything can be tried.
+    /// Compares with brute force for small groups with arbitrary subscriptions.
     #[test]
     fn uniform_is_as_even_as_subscriptions_allow(
         counts in vec(0..3i32, 4),
@@ -207,7 +207,7 @@ proptest! {
         prop_assert_eq!(squares, least_squares(&choices, &mut vec![0; group.members.len()]));
     }
 
-    /// Nobody is idle, and no partition has two more members than another.
+    /// No member is idle, and all partitions have the same number of members.
     #[test]
     fn simple_lets_members_share_where_partitions_are_few(first in group(), then in group()) {
         let group = with(then, &Assignor::Simple.assign(&first));
@@ -222,7 +222,7 @@ proptest! {
         prop_assert!(holders.values().all(|count| *count >= 1));
     }
 
-    /// Equal topics are cut alike, so that joins find their partitions together.
+    /// Joins need topics of equal size to be split in the same way.
     #[test]
     fn range_gives_equal_topics_alike(mut group in group()) {
         prop_assume!(group.common_topics().is_some());
@@ -254,7 +254,7 @@ fn text(assignment: &Assignment) -> Vec<String> {
     assignment.iter().map(|(member, partitions)| format!("{member}: {}", all(partitions))).collect()
 }
 
-/// As Kafka's does; the first members have the larger pieces.
+/// As in Kafka, the first members get the larger ranges.
 #[test]
 fn range_cuts_topics_in_the_order_of_static_members_then_others() {
     let mut group = plain_group(&["a", "b", "c"], &[4, 3]);
@@ -263,7 +263,7 @@ fn range_cuts_topics_in_the_order_of_static_members_then_others() {
     assert_eq!(assignment, ["a: 0-2 1-1", "b: 0-3 1-2", "c: 0-0 0-1 1-0"]);
 }
 
-/// A busy topic beside an idle one is spread over all members.
+/// Each topic is spread over all members, in case one topic is busier than the others.
 #[test]
 fn uniform_spreads_each_topic() {
     let assignment = Assignor::Uniform.assign(&plain_group(&["a", "b", "c"], &[3, 3, 3]));

@@ -1,5 +1,5 @@
-//! `uniform`: every member has as many partitions as the others, as far as subscriptions allow, and
-//! keeps what it has as far as that allows.
+//! The `uniform` assignor: balances partition counts as far as subscriptions allow, and moves as few partitions as
+//! possible.
 
 mod mixed;
 

@@ -1,12 +1,11 @@
-//! One classic group: its members, and what follows from them.
+//! The state of one classic group.
 //!
 //! Invariants, checked by [`ClassicGroup::check`] after every event:
-//! - all members share the protocol type and at least one protocol;
-//! - a group that is `Empty` has no members; one that is `Stable` or `CompletingRebalance` has
-//!   members, a leader among them and a chosen protocol;
-//! - pending members are not members; those who still have to sync are;
-//! - `static_members` maps exactly the instance ids of the members;
-//! - a JoinGroup waits only while preparing a rebalance, a SyncGroup only while completing one.
+//! - All members share the protocol type and at least one protocol.
+//! - An `Empty` group has no members. A `Stable` or `CompletingRebalance` group has members, a leader and a protocol.
+//! - `pending_join` contains no members, and `pending_sync` contains only members.
+//! - `static_members` maps exactly the instance IDs of the members.
+//! - A JoinGroup waits only in `PreparingRebalance`, and a SyncGroup only in `CompletingRebalance`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -21,16 +20,16 @@ use crate::group::event::Now;
 use crate::group::subscription;
 use crate::runtime::owned::owned_str;
 
-/// The protocol type of the Java consumer and of everything that behaves like it.
+/// The protocol type of consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// What the join timer does when it fires.
+/// The stage of the join phase, which decides the join timer's action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JoinPhase {
-    /// A new group waits `group.initial.rebalance.delay.ms`, again and again while members
-    /// arrive, up to the rebalance timeout.
+    /// A new group waits `group.initial.rebalance.delay.ms`, repeatedly while members arrive, up to the rebalance
+    /// timeout.
     Initial { delay_ms: i32, remaining_ms: i32 },
-    /// The members known from before have the rebalance timeout to join again.
+    /// The existing members must rejoin within the rebalance timeout.
     Rejoin,
 }
 
@@ -39,24 +38,24 @@ pub(crate) struct ClassicGroup {
     pub(crate) id: StrBytes,
     pub(crate) state: GroupState,
     pub(crate) previous_state: GroupState,
-    /// Milliseconds since the epoch at which the state was reached; unknown in old records.
+    /// When the group entered `state`, in milliseconds since the epoch. Old records lack it.
     pub(crate) state_timestamp_ms: Option<i64>,
     pub(crate) protocol_type: Option<StrBytes>,
     pub(crate) protocol: Option<StrBytes>,
     pub(crate) generation: i32,
     pub(crate) leader: Option<StrBytes>,
-    /// Ordered by member id, so that every choice among them is the same in every run.
+    /// Ordered by member ID, so that choices among members are deterministic.
     pub(crate) members: BTreeMap<StrBytes, Member>,
     /// Instance id to member id.
     pub(crate) static_members: BTreeMap<StrBytes, StrBytes>,
-    /// Ids handed out with MEMBER_ID_REQUIRED that have not come back yet.
+    /// Member IDs returned with `MEMBER_ID_REQUIRED` that have not been used to join yet.
     pub(crate) pending_join: BTreeSet<StrBytes>,
     /// Members of this generation that have not sent their SyncGroup yet.
     pub(crate) pending_sync: BTreeSet<StrBytes>,
-    /// Topics that the members subscribe to, if the group is a consumer group that says so.
+    /// The subscribed topics, if this is a consumer group with readable subscriptions.
     pub(crate) subscribed_topics: Option<BTreeSet<StrBytes>>,
     pub(crate) join_phase: JoinPhase,
-    /// A member came while the initial delay ran: it is extended.
+    /// Whether a member joined during the initial delay, which extends the delay.
     pub(crate) new_member_added: bool,
 }
 
@@ -85,7 +84,7 @@ impl ClassicGroup {
         self.state == state
     }
 
-    /// Nobody is in it and nobody is expected.
+    /// Returns whether the group has neither members nor pending members.
     pub(crate) fn is_idle(&self) -> bool {
         self.is_in(GroupState::Empty) && self.pending_join.is_empty()
     }
@@ -105,7 +104,7 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// The longest of the members' rebalance timeouts: all get as long as the slowest asks for.
+    /// Returns the largest rebalance timeout among the members, which applies to all of them.
     pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|m| m.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
@@ -118,7 +117,7 @@ impl ClassicGroup {
         self.pending_join.is_empty() && self.members.values().all(|m| m.awaiting_join.is_some())
     }
 
-    /// Whether a member with these protocols could be in the group as it is.
+    /// Returns whether the request's protocols are compatible with the group.
     pub(crate) fn supports(&self, request: &join_group::Request) -> bool {
         if self.is_in(GroupState::Empty) {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -126,9 +125,10 @@ impl ClassicGroup {
         self.protocol_type.as_ref() == Some(&request.protocol_type) && self.has_in_common(request)
     }
 
-    /// Whether all members offer one of the protocols of a request. Both sides may name thousands.
+    /// Returns whether all members support one of the request's protocols. Runs in linear time: both may list
+    /// thousands.
     fn has_in_common(&self, request: &join_group::Request) -> bool {
-        // By how many members each is offered, as long as none has been without it.
+        // Counts the members that support each protocol, up to the first member that does not.
         let names = request.protocols.iter().map(|protocol| (&protocol.name, 0));
         let mut offered: HashMap<&StrBytes, usize> = names.collect();
         for (before, member) in self.members.values().enumerate() {
@@ -148,8 +148,7 @@ impl ClassicGroup {
         self.members.values().all(|m| m.offers(protocol))
     }
 
-    /// Adds a member that joins. The group takes the first one's protocol type, and the first
-    /// one as leader.
+    /// Adds a member. The first member sets the protocol type and becomes the leader.
     pub(crate) fn add(&mut self, member: Member, protocol_type: &StrBytes) {
         if self.members.is_empty() {
             self.protocol_type = Some(owned_str(protocol_type));
@@ -164,7 +163,7 @@ impl ClassicGroup {
         assert!(before.is_none(), "a member is added once");
     }
 
-    /// Removes a member or a pending one. Its waiting requests, if any, are the caller's to answer.
+    /// Removes a member or pending member. The caller must complete its pending requests.
     pub(crate) fn remove(&mut self, member_id: &str) -> Option<Member> {
         self.pending_join.remove(member_id);
         self.pending_sync.remove(member_id);
@@ -178,7 +177,7 @@ impl ClassicGroup {
         removed
     }
 
-    /// Makes sure that the leader is among those who joined again; false if nobody has.
+    /// Ensures that the leader is a member that has rejoined. Returns `false` if there is none.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |m: &Member| m.awaiting_join.is_some();
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
@@ -194,8 +193,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The protocol that all members offer and most of them like best. Among equals the one
-    /// with the smallest name, so that the vote does not depend on any order in memory.
+    /// Selects the protocol that all members support and most prefer. The smallest name breaks ties deterministically.
     pub(crate) fn select_protocol(&self) -> Option<StrBytes> {
         let mut offers: HashMap<&StrBytes, usize> = HashMap::new();
         for name in self.members.values().flat_map(Member::protocol_names) {
@@ -211,9 +209,9 @@ impl ClassicGroup {
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.clone())
     }
 
-    /// The join phase is over: the next generation, of the members that are here.
+    /// Ends the join phase and starts the next generation with the current members.
     pub(crate) fn start_next_generation(&mut self, now: Now) {
-        // Kafka's generation wraps in the same way, after two thousand million rebalances.
+        // The generation wraps around, as in Kafka.
         self.generation = self.generation.wrapping_add(1);
         self.protocol = self.select_protocol();
         let next = if self.members.is_empty() {
@@ -226,8 +224,8 @@ impl ClassicGroup {
         self.pending_sync.clear();
     }
 
-    /// The topics of all members; `None` if the group is not a consumer group, has no generation
-    /// yet, or has a member whose subscription cannot be read.
+    /// Returns the subscribed topics, or `None` if this is not a consumer group, no protocol is selected yet, or a
+    /// subscription cannot be parsed.
     fn read_subscriptions(&self) -> Option<BTreeSet<StrBytes>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -239,8 +237,7 @@ impl ClassicGroup {
         subscription::topics_of(self.members.values().map(|member| member.metadata(protocol)))
     }
 
-    /// Whether the group reads this topic now, as far as it is known: a consumer group whose
-    /// subscription cannot be read is taken to read everything.
+    /// Returns whether the group subscribes to `topic`. An unparsable consumer subscription matches every topic.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -248,7 +245,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The members as the leader gets them, to make its assignment.
+    /// Returns the member list for the leader's JoinGroup response.
     pub(crate) fn members_for_leader(&self) -> Vec<join_group::JoinGroupResponseMember> {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.values();
@@ -261,7 +258,7 @@ impl ClassicGroup {
             .collect()
     }
 
-    /// The group as a record holds it, with the assignments that `assignment` gives.
+    /// Builds the group metadata record, with each member's assignment from `assignment`.
     pub(crate) fn to_record(&self, assignment: impl Fn(&Member) -> Bytes) -> GroupMetadataValue {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.values();
@@ -275,8 +272,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes over what a record says: the live path, a restart and a failover alike. What a
-    /// record does not hold (tokens, other protocols of known members) stays.
+    /// Applies a group metadata record, both after a write and during a load. Transient state (pending requests and the
+    /// other protocols of existing members) is preserved.
     pub(crate) fn replay(&mut self, record: &GroupMetadataValue) {
         let state = if record.members.is_empty() { GroupState::Empty } else { GroupState::Stable };
         if self.state != state {
@@ -305,8 +302,8 @@ impl ClassicGroup {
             }
             self.members.insert(member.id.clone(), member);
         }
-        // Kafka never writes members without a leader and a protocol; a group that is read from
-        // a log gets them all the same, so that the invariants hold for whatever is on disk.
+        // Kafka never writes members without a leader and a protocol. Fill them in anyway, so that the invariants hold
+        // for any log contents.
         let leader = record.leader.as_ref().filter(|id| self.members.contains_key(*id));
         self.leader = leader.map(owned_str).or_else(|| self.members.keys().next().cloned());
         if !self.members.is_empty() {

@@ -8,7 +8,7 @@ use super::state::GroupState;
 use super::static_members;
 use crate::group::context::Context;
 
-/// The error to answer with; [`ErrorCode::None`] if all is well.
+/// Handles a heartbeat and returns the response's error code.
 pub(crate) fn heartbeat(
     ctx: &mut Context<'_>,
     group: &ClassicGroup,
@@ -25,7 +25,7 @@ pub(crate) fn heartbeat(
     ctx.renew_session(&group.id, member);
     match group.state {
         GroupState::PreparingRebalance => ErrorCode::RebalanceInProgress,
-        // A member may beat before its SyncGroup is answered: it lives all the same.
+        // A heartbeat may arrive while the member's SyncGroup is still pending.
         GroupState::CompletingRebalance | GroupState::Stable => ErrorCode::None,
         GroupState::Empty | GroupState::Dead => ErrorCode::UnknownMemberId,
     }

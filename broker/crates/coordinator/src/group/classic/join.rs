@@ -1,7 +1,7 @@
-//! JoinGroup: who becomes a member, and what a member that joins again sets off.
+//! JoinGroup: admits new members and handles rejoining ones.
 //!
-//! Since version 4 a new dynamic member gets only an id at first (MEMBER_ID_REQUIRED): clients
-//! that retry do not leave a trail of dead members behind (KIP-394).
+//! Since version 4, a new dynamic member first gets only an ID (`MEMBER_ID_REQUIRED`), so that client retries do not
+//! leave dead members behind (KIP-394).
 
 use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -16,21 +16,21 @@ use crate::group::context::Context;
 use crate::group::event::{Client, Join, Token};
 use crate::runtime::owned::owned_str;
 
-/// A new member whose JoinGroup waits cannot send heartbeats: it is given up on after this time,
-/// so that clients which retry without end do not fill the group. One that lives joins again.
+/// The session timeout of a new member, which cannot send heartbeats while its JoinGroup is pending. It stops retrying
+/// clients from filling the group. A live client rejoins.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
-/// What members may bring, in the size of the one record that holds what they agree on in the end. Clients offer one
-/// protocol or two.
+/// Limits the protocol metadata of all members to this multiple of the maximum record size. The record stores only the
+/// selected protocol, and clients usually offer one or two.
 const RECORDS_KEPT_MAX: usize = 8;
 
-/// Ids handed out and not yet used, in one group.
+/// The maximum number of issued but unused member IDs per group.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 
-/// First version in which a new dynamic member has to come back with the id it is given.
+/// The first version in which a new dynamic member must rejoin with its assigned ID.
 pub(crate) const VERSION_MEMBER_ID_REQUIRED: i16 = 4;
 
-/// A JoinGroup to a group that is there; [`super::super::machine`] has created a new one.
+/// Handles a JoinGroup. [`super::super::machine`] has already created the group if it was missing.
 pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join: &Join) {
     let request = &join.request;
     if !has_room(ctx, group, &request.member_id) || !has_memory(ctx, group, request) {
@@ -47,8 +47,8 @@ pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token
     }
 }
 
-/// Whether the member may be in the group under `group.max.size`. While a rebalance is prepared
-/// those count who have joined: if the limit has been lowered, the last to come are left out.
+/// Returns whether `group.max.size` admits the member. During the join phase only rejoined members count, so a lowered
+/// limit excludes the last to arrive.
 fn has_room(ctx: &Context<'_>, group: &ClassicGroup, member_id: &str) -> bool {
     let member = group.members.get(member_id);
     match group.state {
@@ -63,8 +63,8 @@ fn has_room(ctx: &Context<'_>, group: &ClassicGroup, member_id: &str) -> bool {
     }
 }
 
-/// Whether the group may keep what the member brings. All that its members agree on has to fit into one record, and
-/// who is new counts even if his client has gone: a group whose members bring more could only fill the memory.
+/// Returns whether the group can hold the member's protocol metadata. The selected protocol's metadata must fit in one
+/// record, and new members stay after their clients disconnect, so more would only waste memory.
 fn has_memory(ctx: &Context<'_>, group: &ClassicGroup, request: &join_group::Request) -> bool {
     let brought =
         request.protocols.iter().map(|one| one.name.len() + one.metadata.len()).sum::<usize>();
@@ -109,7 +109,7 @@ fn join_known(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, joi
     match group.state {
         GroupState::PreparingRebalance => rejoin(ctx, group, token, request),
         GroupState::CompletingRebalance if member.matches(request) => {
-            // It may have missed the answer to its first JoinGroup: the same once more.
+            // The member may have missed the previous JoinGroup response, so resend it.
             let is_leader = group.is_leader(member_id);
             let members = if is_leader { group.members_for_leader() } else { Vec::new() };
             let response = join_group::Response { members, ..current_generation(group, member_id) };
@@ -118,8 +118,8 @@ fn join_known(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, joi
         GroupState::Stable if member.matches(request) && !group.is_leader(member_id) => {
             ctx.reply_join(token, current_generation(group, member_id));
         }
-        // The metadata has changed; or the leader asks for a rebalance in this way, because
-        // something has changed that only it watches (the partitions of a topic, say).
+        // The metadata changed, or the leader wants a rebalance for a change that only it watches, such as a topic's
+        // partition count.
         GroupState::CompletingRebalance | GroupState::Stable => rejoin(ctx, group, token, request),
         GroupState::Empty | GroupState::Dead => {
             ctx.reply_join_error(token, member_id, ErrorCode::UnknownMemberId);
@@ -127,7 +127,7 @@ fn join_known(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, joi
     }
 }
 
-/// A new member, whose JoinGroup waits for the others'.
+/// Adds a new member, whose JoinGroup waits for the join phase to end.
 pub(crate) fn add_member(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
@@ -147,7 +147,7 @@ pub(crate) fn add_member(
     prepare_or_complete(ctx, group, &reason);
 }
 
-/// A member joins once more, with metadata that may be new.
+/// Handles a rejoin, possibly with new metadata.
 fn rejoin(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
@@ -162,8 +162,8 @@ fn rejoin(
     prepare_or_complete(ctx, group, &reason);
 }
 
-/// The newest JoinGroup of a member is the one that gets the generation: an older one, whose
-/// connection is likely gone, is told to come again.
+/// Stores the member's pending JoinGroup. An older one, whose connection has probably closed, gets
+/// `REBALANCE_IN_PROGRESS`.
 pub(crate) fn set_awaiting_join(ctx: &mut Context<'_>, member: &mut Member, token: Token) {
     if let Some(old) = member.awaiting_join.replace(token) {
         ctx.reply_join_error(old, &member.id, ErrorCode::RebalanceInProgress);

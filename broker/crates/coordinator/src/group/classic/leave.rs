@@ -1,4 +1,4 @@
-//! LeaveGroup: one or several members go, by member id or (an administrator does so) by instance id.
+//! LeaveGroup: removes members by member ID or, for admin clients, by instance ID.
 
 use protocol_codec::messages::leave_group::{MemberIdentity, MemberResponse, Request};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -10,7 +10,7 @@ use super::state::GroupState;
 use super::static_members;
 use crate::group::context::Context;
 
-/// The answer for each member, in the order of the request.
+/// Removes the members and returns one result for each, in request order.
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
@@ -66,7 +66,7 @@ fn leave_one(
 fn remove(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
     match group.remove(member_id) {
         Some(member) => ctx.dismiss(&group.id, member),
-        // It was only pending: no more than its timer is there.
+        // A pending member has only a session timer.
         None => ctx.cancel_session(&group.id, member_id),
     }
 }

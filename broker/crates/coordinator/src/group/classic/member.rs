@@ -1,7 +1,7 @@
 //! One member of a classic group.
 //!
-//! Persistent are id, instance id, client, timeouts, the metadata of the chosen protocol and the
-//! assignment; the rest (other protocols, tokens) lives only as long as the process.
+//! The IDs, client, timeouts, assignment and the selected protocol's metadata are persistent. Other protocols and
+//! pending requests exist only in memory.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use protocol_codec::messages::{describe_groups, join_group};
 use crate::group::event::{Client, Token};
 use crate::runtime::owned::{owned_bytes, owned_str};
 
-/// An assignor or whatever else the members have to agree on, with the member's data for it.
+/// A protocol, such as an assignor, with the member's metadata for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub(crate) name: StrBytes,
@@ -23,7 +23,7 @@ pub(crate) struct Protocol {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Member {
     pub(crate) id: StrBytes,
-    /// Set for a static member: who it is across restarts.
+    /// The identity of a static member across restarts.
     pub(crate) instance_id: Option<StrBytes>,
     pub(crate) client: Client,
     pub(crate) rebalance_timeout_ms: i32,
@@ -35,12 +35,12 @@ pub(crate) struct Member {
     pub(crate) awaiting_join: Option<Token>,
     /// The SyncGroup that waits for the leader's assignment.
     pub(crate) awaiting_sync: Option<Token>,
-    /// Has not been given a generation yet, so it cannot send heartbeats.
+    /// Whether the member has no generation yet, and so cannot send heartbeats.
     pub(crate) is_new: bool,
 }
 
 impl Member {
-    /// A member as its JoinGroup request describes it. Nothing of the frame is kept alive.
+    /// Creates a member from a JoinGroup request, copying the data out of the request frame.
     pub(crate) fn from_join(id: StrBytes, client: Client, request: &join_group::Request) -> Self {
         Self {
             id,
@@ -73,8 +73,8 @@ impl Member {
         member
     }
 
-    /// Takes over what a record says. The record knows only the chosen protocol: a member that
-    /// offered exactly this keeps its other offers, for the next vote.
+    /// Applies a record, which has only the selected protocol. If that matches, the member keeps its other protocols
+    /// for the next vote.
     pub(crate) fn replay(&mut self, protocol: Option<&StrBytes>, record: &MemberMetadata) {
         self.instance_id = record.group_instance_id.as_ref().map(owned_str);
         self.client =
@@ -106,7 +106,7 @@ impl Member {
         }
     }
 
-    /// The member's data for `protocol`; empty if it does not offer it.
+    /// Returns the member's metadata for `protocol`, or empty bytes if it is unsupported.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let offered = self.protocols.iter().find(|p| &*p.name == protocol);
         offered.map(|p| p.metadata.clone()).unwrap_or_default()
@@ -116,14 +116,14 @@ impl Member {
         self.protocols.iter().any(|p| &*p.name == protocol)
     }
 
-    /// The names offered, each once, in order of preference.
+    /// Returns the distinct protocol names in order of preference.
     pub(crate) fn protocol_names(&self) -> Vec<&StrBytes> {
         let mut seen = HashSet::with_capacity(self.protocols.len());
         let names = self.protocols.iter().map(|protocol| &protocol.name);
         names.filter(|name| seen.insert(*name)).collect()
     }
 
-    /// Whether the request offers the very same protocols, in the same order.
+    /// Returns whether the request has identical protocols in the same order.
     pub(crate) fn matches(&self, request: &join_group::Request) -> bool {
         self.protocols.len() == request.protocols.len()
             && self
@@ -139,13 +139,13 @@ impl Member {
         self.session_timeout_ms = request.session_timeout_ms;
     }
 
-    /// A member with a request of its own waiting here cannot send heartbeats and needs none,
-    /// except a new one: its client may have gone long ago.
+    /// A member with a pending request cannot send heartbeats and needs none. New members are the exception, because
+    /// their client may be gone.
     pub(crate) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// As DescribeGroups shows it; the metadata only while the group is stable.
+    /// Returns the DescribeGroups entry. `protocol` is set, and metadata included, only while the group is stable.
     pub(crate) fn describe(&self, protocol: Option<&str>) -> describe_groups::DescribedGroupMember {
         describe_groups::DescribedGroupMember {
             member_id: self.id.clone(),
@@ -165,7 +165,7 @@ fn owned_protocols(request: &join_group::Request) -> Vec<Protocol> {
         .collect()
 }
 
-/// The client's own words, shortened: they go to the log.
+/// Returns the client's join reason, truncated and escaped for logging.
 pub(crate) fn client_reason(request: &join_group::Request) -> String {
     const REASON_CHARS_MAX: usize = 255;
     match request.reason.as_deref() {

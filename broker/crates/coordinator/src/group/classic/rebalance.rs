@@ -1,9 +1,8 @@
-//! The join phase, from the event that starts a rebalance to the new generation.
+//! The join phase of a classic rebalance, up to the new generation.
 //!
-//! A new group waits a little for more members (`group.initial.rebalance.delay.ms`); a group with
-//! members waits until all have joined again, at most the longest of their rebalance timeouts.
-//! Dynamic members that have not come by then are dropped, static ones stay until their session
-//! ends. Then the generation goes up, and everyone waits for the leader's assignment.
+//! A new group waits `group.initial.rebalance.delay.ms` for more members. An existing group waits until all members
+//! rejoin, for at most the largest rebalance timeout. Missing dynamic members are then removed, while static members
+//! stay until their session expires. The generation is bumped, and all members wait for the leader's assignment.
 
 use bytes::Bytes;
 use protocol_codec::messages::join_group;
@@ -16,7 +15,7 @@ use super::state::GroupState;
 use crate::group::context::Context;
 use crate::group::timer::TimerKey;
 
-/// A membership change: starts a rebalance, or, during one, ends it if everyone is there.
+/// Handles a membership change: starts a rebalance, or completes the join phase if all members have joined.
 pub(crate) fn prepare_or_complete(ctx: &mut Context<'_>, group: &mut ClassicGroup, reason: &str) {
     if group.state.can_rebalance() {
         prepare(ctx, group, reason);
@@ -25,10 +24,10 @@ pub(crate) fn prepare_or_complete(ctx: &mut Context<'_>, group: &mut ClassicGrou
     }
 }
 
-/// Has all members join again.
+/// Starts a rebalance, in which all members must rejoin.
 pub(crate) fn prepare(ctx: &mut Context<'_>, group: &mut ClassicGroup, reason: &str) {
     if group.is_in(GroupState::CompletingRebalance) {
-        // Whoever waits for an assignment of this generation will not get one.
+        // The current generation will never get an assignment.
         cancel_syncs(ctx, group, ErrorCode::RebalanceInProgress);
     }
     group.pending_sync.clear();
@@ -52,7 +51,7 @@ pub(crate) fn prepare(ctx: &mut Context<'_>, group: &mut ClassicGroup, reason: &
     }
 }
 
-/// Ends the join phase if everyone has joined; a new group's delay is not cut short.
+/// Ends the join phase if all members have joined, except during a new group's initial delay.
 pub(crate) fn maybe_complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     let is_rejoin = group.previous_state != GroupState::Empty;
     if group.is_in(GroupState::PreparingRebalance) && is_rejoin && group.has_all_members_joined() {
@@ -60,7 +59,7 @@ pub(crate) fn maybe_complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// The join timer has fired.
+/// Extends the initial delay or ends the join phase.
 pub(crate) fn on_join_timer(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     if !group.is_in(GroupState::PreparingRebalance) {
         return;
@@ -79,14 +78,14 @@ pub(crate) fn on_join_timer(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// Ends the join phase: the next generation consists of those who are here.
+/// Ends the join phase and starts the next generation.
 pub(crate) fn complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     assert!(group.is_in(GroupState::PreparingRebalance));
     ctx.timers.cancel(&TimerKey::Join { group: group.id.clone() });
     drop_missing_members(ctx, group);
 
     if !group.elect_joined_leader() && !group.members.is_empty() {
-        // Only static members are left, and none has joined again: their sessions decide.
+        // Only static members remain and none has rejoined. Wait until they do or their sessions expire.
         info!("Group {} could not complete rebalance because no members rejoined", group.id);
         wait_for_members(ctx, group);
         return;
@@ -122,7 +121,7 @@ fn drop_missing_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// Answers the waiting JoinGroups; from here each member has its rebalance timeout to sync.
+/// Completes the pending JoinGroup requests and starts the sync timer.
 fn hand_out_generation(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     info!(
         "Stabilized group {} generation {} with {} members",
@@ -150,7 +149,7 @@ fn hand_out_generation(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     ctx.set_timer(TimerKey::Sync { group: group.id.clone() }, timeout_ms);
 }
 
-/// A successful JoinGroup answer with the group's present generation, as a follower gets it.
+/// Builds a follower's successful JoinGroup response for the current generation.
 pub(crate) fn current_generation(
     group: &ClassicGroup,
     member_id: &StrBytes,
@@ -165,7 +164,7 @@ pub(crate) fn current_generation(
     }
 }
 
-/// Answers every waiting SyncGroup with an error; the generation has no assignment.
+/// Clears the assignments and fails all pending SyncGroup requests.
 pub(crate) fn cancel_syncs(ctx: &mut Context<'_>, group: &mut ClassicGroup, error: ErrorCode) {
     for member in group.members.values_mut() {
         member.assignment = Bytes::new();

@@ -1,5 +1,4 @@
-//! Giving up on members: no heartbeat within the session timeout, an id never used, or no
-//! SyncGroup after the join phase.
+//! Removes members on timeout: an expired session, an unused member ID, or a missing SyncGroup after the join phase.
 
 use protocol_codec::StrBytes;
 use tracing::info;
@@ -9,7 +8,7 @@ use super::rebalance::{complete, prepare, prepare_or_complete};
 use super::state::GroupState;
 use crate::group::context::Context;
 
-/// The session timer of a member, or of a pending one, has fired.
+/// Expires the session of a member or pending member.
 pub(crate) fn on_session_timer(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
@@ -24,7 +23,7 @@ pub(crate) fn on_session_timer(
     } else {
         match group.members.get(member_id) {
             Some(member) if !member.has_satisfied_heartbeat() => {}
-            // Gone already; or its request waits here, and when it is answered the timer is set.
+            // The member is already gone, or it has a pending request whose response restarts the timer.
             Some(_) | None => return,
         }
         info!("Member {member_id} in group {} has failed, removing it from the group", group.id);
@@ -36,13 +35,13 @@ pub(crate) fn on_session_timer(
             return prepare_or_complete(ctx, group, &reason);
         }
     }
-    // The one that everybody waited for may have been this.
+    // The removed member may have been the last one that had not joined.
     if group.is_in(GroupState::PreparingRebalance) && group.has_all_members_joined() {
         complete(ctx, group);
     }
 }
 
-/// The sync timer has fired: who has not synced by now is not there.
+/// Removes the members that have not sent SyncGroup in time and starts a rebalance.
 pub(crate) fn on_sync_timer(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     let completing = matches!(group.state, GroupState::CompletingRebalance | GroupState::Stable);
     if !completing || group.pending_sync.is_empty() {

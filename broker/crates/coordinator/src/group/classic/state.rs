@@ -1,19 +1,19 @@
-//! The states of a classic group and what may follow what.
+//! The states of a classic group and their valid transitions.
 
 use std::fmt;
 
-/// Names are on the wire (ListGroups, DescribeGroups) and in every monitoring tool.
+/// The state of a classic group. ListGroups and DescribeGroups expose these names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
-    /// No members. Offsets may be there.
+    /// The group has no members but may have offsets.
     Empty,
-    /// Members are (re)joining; heartbeats are told so.
+    /// Members are joining. Heartbeats get `REBALANCE_IN_PROGRESS`.
     PreparingRebalance,
-    /// All have joined a new generation; the leader's assignment is awaited.
+    /// All members have joined and wait for the leader's assignment.
     CompletingRebalance,
     /// Every member has its assignment.
     Stable,
-    /// What a group that is not there is described as. No group that is held is in this state.
+    /// Reported for a group that does not exist. No stored group has this state.
     Dead,
 }
 
@@ -28,7 +28,7 @@ impl GroupState {
         }
     }
 
-    /// Whether a rebalance may start now; during one, joining completes it instead.
+    /// Returns whether a new rebalance can start in this state.
     pub(super) fn can_rebalance(self) -> bool {
         self.may_become(GroupState::PreparingRebalance)
     }
@@ -38,7 +38,7 @@ impl GroupState {
         match next {
             Empty | CompletingRebalance => self == PreparingRebalance,
             PreparingRebalance => matches!(self, Empty | CompletingRebalance | Stable),
-            // A static member that comes back under a new id leaves the group stable.
+            // Replacing a static member keeps the group stable.
             Stable => matches!(self, CompletingRebalance | Stable),
             Dead => true,
         }

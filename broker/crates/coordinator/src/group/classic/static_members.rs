@@ -1,8 +1,8 @@
-//! Static members (KIP-345): `group.instance.id` says who a member is, whatever its member id.
+//! Static membership (KIP-345): `group.instance.id` identifies a member across member IDs.
 //!
-//! One that comes back without a member id takes its old self's place under a new id. If the
-//! group is stable and its protocol stays, nobody has to rebalance; the new id is written first,
-//! or a failover would bring the old one back. The old id is fenced from then on.
+//! A static member that rejoins without a member ID replaces its old entry, and the old ID is fenced. A stable group
+//! whose protocol is unchanged does not rebalance. The new ID is written first, or a failover would restore the old
+//! one.
 
 use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -14,10 +14,10 @@ use super::state::GroupState;
 use crate::group::context::Context;
 use crate::group::event::{Join, Token};
 
-/// First version in which the leader may be told that it has nothing to assign (KIP-814).
+/// The first JoinGroup version with `skip_assignment` (KIP-814).
 const VERSION_SKIP_ASSIGNMENT: i16 = 9;
 
-/// The member that a request speaks for: FENCED_INSTANCE_ID if another has taken its place.
+/// Looks up the member of a request. Fails with `FENCED_INSTANCE_ID` if it has been replaced.
 pub(crate) fn validate<'g>(
     group: &'g ClassicGroup,
     member_id: &str,
@@ -33,7 +33,7 @@ pub(crate) fn validate<'g>(
     group.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)
 }
 
-/// A static member has come back without a member id.
+/// Replaces a static member that rejoined without a member ID.
 pub(crate) fn replace(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
@@ -78,7 +78,7 @@ pub(crate) fn replace(
             prepare_or_complete(ctx, group, &reason);
         }
         GroupState::CompletingRebalance => {
-            // The leader may have assigned to the old id already: the new one would go empty.
+            // The leader may already have assigned partitions to the old ID, leaving the new ID with none.
             await_join(group, &new_id, token);
             let reason = format!("static member {new_id} rejoined ({})", client_reason(request));
             prepare(ctx, group, &reason);
@@ -93,7 +93,7 @@ pub(crate) fn replace(
     }
 }
 
-/// Whoever waits under the old id is told that it has been replaced.
+/// Cancels the old ID's session and fails its pending requests with `FENCED_INSTANCE_ID`.
 fn fence(ctx: &mut Context<'_>, group_id: &StrBytes, member: &mut Member) {
     ctx.cancel_session(group_id, &member.id);
     if let Some(token) = member.awaiting_join.take() {
@@ -110,9 +110,8 @@ fn await_join(group: &mut ClassicGroup, member_id: &StrBytes, token: Token) {
     }
 }
 
-/// The member keeps its assignment and goes on in the present generation. A leader of an older
-/// version is given the old leader's id, so that it does not take itself for the leader and make
-/// an assignment that nobody would get.
+/// Replies with the current generation, so that the member keeps its assignment. Before version 9 the response names
+/// the old leader ID, so that a rejoining leader does not compute an unused assignment.
 fn reply_without_rebalance(
     ctx: &mut Context<'_>,
     group: &ClassicGroup,

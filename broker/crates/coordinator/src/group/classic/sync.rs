@@ -1,7 +1,7 @@
-//! SyncGroup: the leader brings the assignment, the others wait for theirs.
+//! SyncGroup: the leader supplies the assignment, and the followers wait for their part.
 //!
-//! The record of the generation is written when the leader syncs; all answers wait until it is
-//! durable, so no member works with an assignment that a failover could take back.
+//! The generation's record is written when the leader syncs. All responses wait until it is durable, so no member uses
+//! an assignment that a failover could undo.
 
 use std::collections::HashMap;
 
@@ -64,7 +64,7 @@ fn validate(group: &ClassicGroup, request: &sync_group::Request) -> Result<(), E
     if request.generation_id != group.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
-    // What a client does not say (before version 5) is not checked.
+    // Versions before 5 do not send these fields.
     let contradicts = |theirs: &Option<StrBytes>, ours: &Option<StrBytes>| {
         theirs.is_some() && ours.is_some() && theirs != ours
     };
@@ -83,8 +83,7 @@ fn has_synced(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBy
     }
 }
 
-/// The leader's assignment becomes the group's: written, then handed to whoever waits.
-/// Members that it leaves out get an empty one.
+/// Writes the leader's assignment and completes the pending SyncGroup requests. Omitted members get an empty one.
 fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group::Request) {
     let given: HashMap<&StrBytes, &Bytes> =
         request.assignments.iter().map(|a| (&a.member_id, &a.assignment)).collect();
@@ -112,7 +111,7 @@ fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group:
             ctx.set_session(&group.id, &member_id, session_timeout_ms);
         }
     }
-    // Its replay, at the end of this event, sets the assignments and makes the group stable.
+    // Replaying the record at the end of this event sets the assignments and makes the group stable.
     ctx.out.records.push(record);
     ctx.count(GroupEvent::ClassicRebalance, 1);
 }

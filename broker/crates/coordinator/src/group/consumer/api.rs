@@ -1,4 +1,4 @@
-//! What the handlers call for consumer groups.
+//! Entry points for the request handlers of consumer groups.
 
 use broker_common::blocking;
 use protocol_codec::StrBytes;
@@ -13,6 +13,7 @@ use crate::group::order::Viewer;
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {
+    /// Handles ConsumerGroupHeartbeat.
     pub async fn consumer_group_heartbeat(
         &self,
         client: Client,
@@ -34,7 +35,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Describes groups of this protocol, in the order of the request.
+    /// Handles ConsumerGroupDescribe. Returns the groups in request order.
     pub async fn describe_consumer_groups(&self, group_ids: Vec<StrBytes>) -> Vec<DescribedGroup> {
         let described = |answer| match answer {
             Answer::DescribeConsumers(groups) => Some(groups),

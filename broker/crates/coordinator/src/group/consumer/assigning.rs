@@ -1,4 +1,4 @@
-//! What the assignment of a consumer group rests on, and what its members are answered.
+//! Assignor input, regex resolution and heartbeat responses for consumer groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::group::{settings, size};
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 
-/// Who gets what may be another question from now on.
+/// Bumps the group epoch, which triggers a new target assignment.
 pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     let hash = group.hash_of(ctx.image);
     let record = record::epoch(&group.id, group.epochs.next(), hash);
@@ -35,7 +35,7 @@ pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     }
 }
 
-/// Looks whether what the group reads has changed, and whether a question is open that nobody works on.
+/// Bumps the epoch if the subscribed topics changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     group.live.own.unmatched.extend(group.own.patterns.keys().cloned());
     if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
@@ -45,8 +45,8 @@ pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     ask(ctx, group);
 }
 
-/// Has patterns matched first, of which that is not known or old. After a failover some member of each has to be heard
-/// of before.
+/// Returns a task that resolves new or outdated patterns. After a failover, a pattern first needs a heartbeat from one
+/// of its members, whose principal is used for authorization.
 pub(super) fn question_of_topics(ctx: &Context<'_>, group: &mut ConsumerGroup) -> Option<Question> {
     let live = &mut group.live.own;
     let members = &group.members;
@@ -93,16 +93,16 @@ pub(super) fn matched(
         group.write(ctx, record);
         has_changed = true;
     }
-    // Some may have been given up while they were looked for.
+    // Members may have dropped patterns while the task was running.
     forget_patterns(ctx, group);
-    // The group as a whole may read what it did, where another member names the same topics.
+    // The hash can be unchanged if another member subscribes to the same topics by name.
     let is_outdated = has_changed && !group.epochs.lacks_assignment();
     if is_outdated || group.hash_of(ctx.image) != group.own.metadata_hash {
         raise_epoch(ctx, group);
     }
 }
 
-/// Patterns go with the last member that has them, or that has had them.
+/// Removes the patterns that no member uses any more.
 pub(super) fn forget_patterns(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
     let members = &group.members;
     let is_used = |pattern: &StrBytes| {
@@ -117,7 +117,7 @@ pub(super) fn forget_patterns(ctx: &mut Context<'_>, group: &mut ConsumerGroup) 
     }
 }
 
-/// Who is to get which partitions.
+/// Returns the task that runs the assignor.
 pub(super) fn question(ctx: &Context<'_>, group: &ConsumerGroup) -> Question {
     let mut shared: Option<(&Subscription, Arc<BTreeSet<Uuid>>)> = None;
     let mut members = BTreeMap::new();
@@ -148,7 +148,7 @@ pub(super) fn question(ctx: &Context<'_>, group: &ConsumerGroup) -> Question {
     Question::Partitions(assignor, Box::new(assignor::Group { members, topics }))
 }
 
-/// Tells a member where it is.
+/// Responds to a member with its epoch and assignment.
 pub(super) fn answer(
     ctx: &mut Context<'_>,
     group: &ConsumerGroup,
@@ -179,7 +179,7 @@ fn assignment(assigned: &Held<Uuid>) -> Assignment {
     Assignment { topic_partitions: topics.collect() }
 }
 
-/// Answers whoever waits with an error.
+/// Fails a pending heartbeat or JoinGroup.
 pub(super) fn refuse_waiting(
     ctx: &mut Context<'_>,
     member_id: &StrBytes,
@@ -192,7 +192,7 @@ pub(super) fn refuse_waiting(
     }
 }
 
-/// Answers a heartbeat with an error.
+/// Fails a heartbeat.
 pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
     ctx.out.reply(token, Answer::ConsumerHeartbeat(refusal(refused)));
 }

@@ -1,6 +1,7 @@
-//! Members that still speak the classic protocol, in a group that has gone over to the new one (KIP-848, online
-//! migration). To them the group looks like a classic one that always has its assignment ready: they join, collect
-//! what they get, and are told to join again when that has changed.
+//! Classic-protocol members of a consumer group (KIP-848 online migration).
+//!
+//! To these members the group looks like a classic group whose assignment is always ready. They join, sync, and get
+//! `REBALANCE_IN_PROGRESS` when their assignment changes.
 
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ fn try_join(
     Ok(())
 }
 
-/// The subscription of a member that all others of its protocol can work with.
+/// Decodes the member's subscription, or returns `None` if it is incompatible with the other classic members.
 fn read_subscription(
     group: &ConsumerGroup,
     request: &join_group::Request,
@@ -130,7 +131,7 @@ fn describe(join: &Join, subscription: &ConsumerProtocolSubscription) -> Subscri
     }
 }
 
-/// The member has been led on: it collects its assignment with its next request, in time.
+/// Responds to JoinGroup after a reconciliation step, and starts the timer for the member's SyncGroup.
 pub(super) fn joined(
     ctx: &mut Context<'_>,
     group: &ConsumerGroup,
@@ -150,7 +151,7 @@ pub(super) fn joined(
     ctx.reply_join(token, response);
 }
 
-/// By when the member must have taken its next step.
+/// Returns the key of the timer for the member's next JoinGroup or SyncGroup.
 fn next_step(group: &ConsumerGroup, member_id: &StrBytes) -> TimerKey {
     TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() }
 }
@@ -177,7 +178,7 @@ fn find<'g>(
     }
 }
 
-/// SyncGroup: what the member has from now on.
+/// Handles SyncGroup by returning the member's current assignment.
 pub(crate) fn sync(
     ctx: &mut Context<'_>,
     group: &ConsumerGroup,
@@ -212,7 +213,7 @@ pub(crate) fn sync(
     })
 }
 
-/// Partitions as a leader of the classic protocol would have assigned them.
+/// Encodes partitions as a classic consumer assignment.
 pub(super) fn assignment(ctx: &Context<'_>, partitions: &Partitions, version: i16) -> bytes::Bytes {
     let topics = partitions.iter().filter_map(|(topic_id, partitions)| {
         let topic = StrBytes::from(&*ctx.image.topics.by_id(topic_id)?.name);
@@ -221,7 +222,7 @@ pub(super) fn assignment(ctx: &Context<'_>, partitions: &Partitions, version: i1
     let assignment =
         ConsumerProtocolAssignment { assigned_partitions: topics.collect(), ..Default::default() };
     const NEWEST: i16 = 3;
-    // Names of topics fit.
+    // Encoding cannot fail, because topic names are short.
     encode_with_version(&assignment, version.clamp(0, NEWEST)).unwrap_or_default()
 }
 
@@ -261,8 +262,7 @@ fn has_to_rejoin(ctx: &mut Context<'_>, group: &ConsumerGroup, id: &StrBytes, me
     }
 }
 
-/// LeaveGroup: the answer for each member, in the order of the request. An administrator removes members of either
-/// protocol by it.
+/// Handles LeaveGroup and returns the results in request order. Admin clients use it for members of either protocol.
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
@@ -276,7 +276,7 @@ pub(crate) fn leave(
         let found = match holder {
             None => Ok(identity.member_id.clone()),
             Some(None) => Err(ErrorCode::UnknownMemberId),
-            // An administrator knows only the instance id.
+            // Admin clients send only the instance ID.
             Some(Some(holder)) if identity.member_id.is_empty() || identity.member_id == holder => {
                 Ok(holder)
             }

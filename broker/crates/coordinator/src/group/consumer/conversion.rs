@@ -1,7 +1,7 @@
-//! Groups that go over from the classic protocol to the new one while they run, and back (KIP-848).
+//! Online upgrade of a classic group to a consumer group, and the reverse (KIP-848).
 //!
-//! The first member of the new protocol takes the group with it, the last one that leaves takes it back. Offsets
-//! stay, and so does who reads what, until the members have joined again.
+//! The first consumer-protocol member upgrades the group, and the last one to leave downgrades it. Offsets are kept,
+//! and so are assignments until the members rejoin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use crate::group::record::Record;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 
-/// Assignors whose members can do without the user data of an assignment, which librdkafka fills for them too.
+/// Assignors whose members do not need the assignment's user data, although librdkafka sets it.
 const STOCK_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-/// A member of a classic group, as its new group knows it.
+/// A classic member, converted for the consumer group.
 struct Moved {
     id: StrBytes,
     said: Subscription,
@@ -97,7 +97,7 @@ pub(crate) fn upgrade(
     }
     group.write(ctx, Consumer::assignment_record(&classic.id, epoch, ctx.now.wall_ms));
     for Moved { id, has, .. } in moved {
-        // Whatever the leader has assigned: one partition has one reader from now on.
+        // Give each partition one owner, even if the leader assigned it twice.
         let mut assigned = Held::<Uuid>::new();
         for (topic_id, partitions) in has {
             let free = partitions.into_iter().filter(|one| group.has_no_owner(topic_id, *one));
@@ -113,7 +113,7 @@ pub(crate) fn upgrade(
     Ok(group)
 }
 
-/// Has those join again who wait in a group that has gone over.
+/// Fails the pending requests of an upgraded group, so that its members rejoin.
 pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
     info!("[GroupId {}] Upgrading the group to the consumer protocol", classic.id);
     for (member_id, member) in &classic.members {
@@ -143,7 +143,7 @@ fn read_member(
     } else {
         decode_with_version(member.assignment.clone()).map_err(|_| UpgradeError::Malformed)?.0
     };
-    // Kafka Streams has its tasks there.
+    // Kafka Streams keeps its tasks in the user data.
     let is_stock = group.protocol.as_deref().is_some_and(|name| STOCK_ASSIGNORS.contains(&name));
     if !is_stock && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
         return Err(UpgradeError::CustomAssignor);
@@ -174,7 +174,7 @@ fn read_member(
     Ok(Moved { id: member.id.clone(), said, has: has.collect() })
 }
 
-/// Whether nobody speaks the new protocol any more, so that the group is to go back.
+/// Returns whether only classic members remain and the config allows a downgrade.
 pub(crate) fn is_to_go_back(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
     !group.members.is_empty()
         && group.members.values().all(Member::speaks_classic)
@@ -182,7 +182,8 @@ pub(crate) fn is_to_go_back(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
         && group.members.len() <= ctx.config.max_size
 }
 
-/// The group in the classic protocol, written down; its members join again. `None` if it has to stay what it is.
+/// Converts a consumer group to a classic group, writes its records and starts a rebalance. Returns `None` if the
+/// members have no common protocol or the record is too large.
 pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<ClassicGroup> {
     let protocol = common_protocol(group)?;
     let members = group.members.iter().filter_map(|(id, member)| {
@@ -203,11 +204,11 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     });
     let value = GroupMetadataValue {
         protocol_type: StrBytes::from_static(CONSUMER_PROTOCOL_TYPE),
-        // Members at this epoch are only told to join again.
+        // Members at this epoch only have to rejoin and are not fenced.
         generation: group.members.values().map(|one| one.progress.epochs.current).max()?,
         protocol: Some(protocol.clone()),
         leader: group.members.keys().next().cloned(),
-        // Nobody has settled yet: who loads this has them join again too.
+        // Marks the group as not yet stable, so that a reload also starts a rebalance.
         current_state_timestamp: -1,
         members: members.collect(),
     };
@@ -228,7 +229,7 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     Some(classic)
 }
 
-/// What all members offer, as the first one prefers it.
+/// Returns the first member's most preferred protocol that all members support.
 fn common_protocol(group: &ConsumerGroup) -> Option<StrBytes> {
     let mut offers = group.members.values().filter_map(|one| one.said.classic.as_ref());
     let first = offers.next()?;

@@ -1,5 +1,6 @@
-//! What administrators see of a consumer group: by ConsumerGroupDescribe, and by DescribeGroups, which is all that
-//! older tools know. Kafka answers them that there is no such group; here they see its members at work.
+//! ConsumerGroupDescribe and DescribeGroups for consumer groups.
+//!
+//! Older tools only know DescribeGroups. Kafka reports no such group to them, while Barnabas lists the members.
 
 use controller::MetadataImage;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
@@ -16,7 +17,7 @@ use crate::group::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::group::described::classic_member;
 use crate::group::modern::progress;
 
-/// Members of the classic protocol, and of the new one.
+/// The `member_type` values of the classic protocol and the consumer protocol.
 const MEMBER_TYPES: (i8, i8) = (0, 1);
 
 impl ConsumerGroup {
@@ -50,9 +51,9 @@ impl ConsumerGroup {
             client_id: said.client_id.clone(),
             client_host: said.client_host.clone(),
             subscribed_topic_names: said.topics.iter().cloned().collect(),
-            // Older clients do not take null.
+            // Older clients do not accept null.
             subscribed_topic_regex: Some(said.pattern.clone().unwrap_or_default()),
-            // As in Kafka with what the member may still read.
+            // As in Kafka, this includes partitions that are pending revocation.
             assignment: assignment(&self.held_by(member), image),
             target_assignment: assignment(&self.target(id), image),
             member_type: if member.speaks_classic() { classic } else { modern },
@@ -67,7 +68,7 @@ impl ConsumerGroup {
         held
     }
 
-    /// In the words of the classic protocol.
+    /// Describes the group in the DescribeGroups format.
     pub(crate) fn describe_as_classic(
         &self,
         config: &GroupConfig,
@@ -98,7 +99,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Partitions of the topics that are there, with their names.
+/// Resolves topic names, skipping deleted topics.
 fn named<'a>(
     partitions: &'a Partitions,
     image: &'a MetadataImage,

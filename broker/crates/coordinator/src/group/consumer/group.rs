@@ -1,4 +1,4 @@
-//! What only consumer groups have: patterns, and partitions that have one owner.
+//! State specific to consumer groups: regex subscriptions and partition ownership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,13 +18,13 @@ pub(crate) type Waiting = group::Waiting<Consumer>;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Consumer {
-    /// Of what is subscribed to, when the group's epoch rose last; see [`topics::hash`].
+    /// The [`topics::hash`] of the subscribed topics at the last epoch bump.
     pub(crate) metadata_hash: i64,
-    /// What the members' patterns match.
+    /// The topics that each regex subscription matches.
     pub(crate) patterns: BTreeMap<StrBytes, Matches>,
-    /// Who has what, or has yet to give it up.
+    /// The owner of each partition, including partitions that are pending revocation.
     pub(super) owners: BTreeMap<(Uuid, i32), StrBytes>,
-    /// Kafka before 4.1 has left a record that goes with the group.
+    /// Whether Kafka before 4.1 wrote a partition metadata record, which must be deleted with the group.
     pub(super) has_partition_metadata: bool,
 }
 
@@ -32,43 +32,43 @@ pub(crate) struct Consumer {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Matches {
     pub(crate) topics: Arc<BTreeSet<StrBytes>>,
-    /// Up to which change of the metadata they are known.
+    /// The metadata version at which the pattern was resolved.
     pub(crate) version: i64,
     pub(crate) timestamp_ms: i64,
 }
 
-/// What no record holds.
+/// Transient state, which is not stored in records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Live {
-    /// Patterns that are to be matched again, since there are other topics, or which are new.
+    /// Patterns to resolve, because they are new or the set of topics changed.
     pub(super) unmatched: BTreeSet<StrBytes>,
-    /// Patterns whose matches exceeded the memory limit. The next heartbeat has them matched again.
+    /// Patterns whose matches exceeded the memory limit. The next heartbeat retries them.
     pub(super) over_limit: BTreeSet<StrBytes>,
-    /// For each pattern a member that has it: what it may not see is not matched.
+    /// For each pattern, the principal of one subscriber. Only topics that it may describe are matched.
     pub(super) viewers: BTreeMap<StrBytes, Viewer>,
 }
 
-/// What a member has asked, and waits to be answered.
+/// The type of a pending request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asks {
-    /// By ConsumerGroupHeartbeat.
+    /// ConsumerGroupHeartbeat.
     Progress {
-        /// It may not know what it has.
+        /// The member may not know its assignment, so the response must include it.
         wants_assignment: bool,
     },
-    /// By JoinGroup.
+    /// JoinGroup.
     ToJoin,
 }
 
 impl ConsumerGroup {
-    /// What a member reads: the topics that it names, and those that its pattern matches.
+    /// Returns the topics that a member subscribes to by name or by pattern.
     pub(crate) fn topics_of<'g>(&'g self, said: &'g Subscription) -> BTreeSet<&'g StrBytes> {
         let matches = said.matches_by().and_then(|one| self.own.patterns.get(one));
         let matches = matches.into_iter().flat_map(|matches| &*matches.topics);
         said.topics.iter().chain(matches).collect()
     }
 
-    /// What all members together read.
+    /// Returns the topics that any member subscribes to.
     pub(crate) fn topics(&self) -> BTreeSet<&StrBytes> {
         let mut named: Option<&Arc<BTreeSet<StrBytes>>> = None;
         let mut topics = BTreeSet::new();
@@ -89,17 +89,17 @@ impl ConsumerGroup {
             || self.members.values().any(|member| member.said.topics.contains(topic))
     }
 
-    /// Whether the assignor is told where things are.
+    /// Returns whether the assignor needs rack information.
     pub(super) fn has_racks(&self) -> bool {
         self.members.values().any(|member| member.said.rack_id.is_some())
     }
 
-    /// What of the metadata the group depends on, as one number.
+    /// Hashes the topic metadata that the assignment depends on.
     pub(crate) fn hash_of(&self, image: &MetadataImage) -> i64 {
         topics::hash(image, self.topics(), self.has_racks())
     }
 
-    /// The assignor that most members ask for; among equals the one with the smallest name.
+    /// Returns the assignor that most members selected. The smallest name breaks ties.
     pub(crate) fn preferred_assignor(&self) -> Option<Assignor> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for name in self.members.values().filter_map(|member| member.said.assignor.as_deref()) {

@@ -1,6 +1,6 @@
-//! ConsumerGroupHeartbeat: a member joins, stays or leaves.
+//! ConsumerGroupHeartbeat: joins, renews or ends a membership.
 //!
-//! The member says what it reads, and what it has given up since; the answer says what it has from now on.
+//! The request carries the member's subscription and owned partitions, and the response carries its assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,21 +27,22 @@ use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 
-/// "Unchanged", of a timeout.
+/// The value of a timeout field that has not changed.
 const UNCHANGED: i32 = -1;
 
-/// A heartbeat, with who sent it.
+/// A heartbeat request and its sender.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Beat {
     pub request: Request,
     pub client: Client,
-    /// In whose place topics are looked at that match a pattern.
+    /// The principal that is authorized for the topics that a pattern matches.
     pub viewer: Viewer,
-    /// What the member says that it reads; `None` if that has not changed.
+    /// The partitions that the member owns, or `None` if they are unchanged.
     pub owned: Option<Partitions>,
 }
 
 impl Beat {
+    /// Wraps a request and indexes its owned partitions.
     pub fn new(request: Request, client: Client, viewer: Viewer) -> Self {
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let mut owned = Partitions::new();
@@ -64,7 +65,7 @@ impl Beat {
         }
     }
 
-    /// Whether it says everything, as a client does that does not know what the coordinator has heard.
+    /// Returns whether all fields are set, which a client does when it is unsure of the coordinator's state.
     fn is_full(&self) -> bool {
         let request = &self.request;
         request.rebalance_timeout_ms != UNCHANGED
@@ -105,7 +106,7 @@ pub(crate) fn heartbeat(
     Ok(())
 }
 
-/// A heartbeat that says that its member goes.
+/// Handles a heartbeat with a leave epoch.
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
@@ -116,7 +117,7 @@ pub(crate) fn leave(
     Ok(Response { member_id: Some(member_id), member_epoch, ..Response::default() })
 }
 
-/// The answer to a heartbeat that is refused.
+/// Builds an error response.
 pub(super) fn refusal(refused: &Refusal) -> Response {
     Response {
         error_code: refused.code.into(),
@@ -125,7 +126,7 @@ pub(super) fn refusal(refused: &Refusal) -> Response {
     }
 }
 
-/// Writes down what a member says of itself, if that has changed.
+/// Writes the member's metadata if it has changed.
 pub(super) fn write_subscription(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
@@ -182,12 +183,12 @@ fn updated(before: Option<&Subscription>, beat: &Beat) -> Subscription {
     }
     said.client_id = owned_str(&beat.client.id);
     said.client_host = owned_str(&beat.client.host);
-    // Who sends this speaks the new protocol from now on.
+    // The member now uses the consumer protocol.
     said.classic = None;
     said
 }
 
-/// Refuses what no group could take, in Kafka's order and words.
+/// Validates a request, with the same order of checks and the same messages as Kafka.
 pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal> {
     let is_blank =
         |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());
@@ -229,7 +230,7 @@ pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal
     if let Some(expression) = request.subscribed_topic_regex.as_deref()
         && let Err(error) = Pattern::new(expression)
     {
-        // The last line says what is wrong, those before it point to the place.
+        // The last line is the reason. The lines before it show the position.
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         let message = format!(

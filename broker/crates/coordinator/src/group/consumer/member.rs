@@ -1,4 +1,4 @@
-//! What a member of a consumer group says of itself.
+//! The metadata of a consumer group member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 
-/// What a member says of itself; all of it is in its record.
+/// A member's metadata, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Subscription {
     pub(crate) instance_id: Option<StrBytes>,
@@ -14,24 +14,24 @@ pub(crate) struct Subscription {
     pub(crate) client_id: StrBytes,
     pub(crate) client_host: StrBytes,
     pub(crate) topics: Arc<BTreeSet<StrBytes>>,
-    /// A regular expression; topics that match it are read too.
+    /// A regular expression. The member also subscribes to the topics that match it.
     pub(crate) pattern: Option<StrBytes>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) assignor: Option<StrBytes>,
-    /// `Some` if it speaks the classic protocol: its group is on the way from one to the other.
+    /// Set if the member uses the classic protocol during an online migration.
     pub(crate) classic: Option<Classic>,
 }
 
-/// What only members have that speak the classic protocol.
+/// The metadata specific to a classic-protocol member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Classic {
     pub(crate) session_timeout_ms: i32,
-    /// Names with the metadata that the member has given for each, its favourite first.
+    /// Protocol names and their metadata, in order of preference.
     pub(crate) protocols: Vec<(StrBytes, Bytes)>,
 }
 
 impl Subscription {
-    /// Whether who gets what may be another question after this.
+    /// Returns whether the change from `before` requires a new target assignment.
     pub(super) fn concerns_others(&self, before: &Self) -> bool {
         self.topics != before.topics
             || self.pattern != before.pattern
@@ -39,7 +39,7 @@ impl Subscription {
             || self.rack_id != before.rack_id
     }
 
-    /// The pattern, if it is one: an empty one takes back what was there before.
+    /// Returns the pattern, unless it is empty, which clears the regex subscription.
     pub(super) fn matches_by(&self) -> Option<&StrBytes> {
         self.pattern.as_ref().filter(|pattern| !pattern.is_empty())
     }

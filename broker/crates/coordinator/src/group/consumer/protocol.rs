@@ -1,4 +1,4 @@
-//! KIP-848 as one of the newer protocols.
+//! The [`Protocol`] implementation of consumer groups (KIP-848).
 
 use broker_config::groups::AssignmentInterval;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};

@@ -85,7 +85,7 @@ impl Records for Consumer {
     }
 }
 
-/// The group's epoch, with what it rests on.
+/// Builds the group metadata record with the group epoch and the metadata hash.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> Record {
     let key = ConsumerGroupMetadataKey { group_id: group.clone() };
     let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
@@ -139,7 +139,7 @@ fn pattern_key(group: &StrBytes, pattern: &StrBytes) -> Key {
     Key::ConsumerGroupRegularExpression(key)
 }
 
-/// What a pattern matches; a tombstone once nobody uses it.
+/// Builds the record of a resolved pattern, or its tombstone if `matches` is `None`.
 pub(super) fn pattern(group: &StrBytes, pattern: &StrBytes, matches: Option<&Matches>) -> Record {
     let value = matches.map(|matches| ConsumerGroupRegularExpressionValue {
         topics: matches.topics.iter().cloned().collect(),
@@ -149,7 +149,7 @@ pub(super) fn pattern(group: &StrBytes, pattern: &StrBytes, matches: Option<&Mat
     record(pattern_key(group, pattern), value.map(Value::ConsumerGroupRegularExpression))
 }
 
-/// What removes a group.
+/// Returns the tombstones that delete a group.
 pub(crate) fn tombstones(group: &ConsumerGroup) -> Vec<Record> {
     let id = &group.id;
     let patterns = group.own.patterns.keys().map(|one| pattern(id, one, None));

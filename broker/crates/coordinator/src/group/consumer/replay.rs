@@ -1,4 +1,4 @@
-//! What the records of a consumer group say.
+//! Replays the records of a consumer group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::group::modern::progress::Progress;
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::{owned_bytes, owned_str};
 
-/// The group that a record of a consumer group belongs to; `None` if it is of another kind.
+/// Returns the group ID of a consumer group record, or `None` for other records.
 pub(super) fn group_of(key: &Key) -> Option<&StrBytes> {
     match key {
         Key::ConsumerGroupMetadata(key) => Some(&key.group_id),
@@ -82,12 +82,12 @@ impl ConsumerGroup {
                 }
                 _ => drop(self.own.patterns.remove(&key.regular_expression)),
             },
-            // Tombstones of the group, which goes with them.
+            // The state machine handles the group's own tombstones by removing it.
             _ => {}
         }
     }
 
-    /// Most groups have one subscription, which is held once.
+    /// Shares the topic set with another member if it is equal, as it is in most groups.
     fn sharing_topics(&self, said: Subscription) -> Subscription {
         let known = self.members.values().next().map(|member| &member.said.topics);
         match known.filter(|known| **known == said.topics) {

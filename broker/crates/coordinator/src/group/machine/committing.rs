@@ -1,4 +1,4 @@
-//! Offsets: committed at once or in a transaction, fetched, expired, and deleted with their group. What operators ask.
+//! Offset commits, fetches and expiration, and the admin APIs for groups and offsets.
 
 use protocol_codec::messages::{offset_commit, offset_delete};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -41,7 +41,7 @@ impl Machine {
         out.reply(token, Answer::OffsetCommit(response));
     }
 
-    /// Its records count when the transaction is committed.
+    /// Handles TxnOffsetCommit. The records take effect when the transaction commits.
     pub(super) fn commit_in_transaction(
         &mut self,
         now: Now,

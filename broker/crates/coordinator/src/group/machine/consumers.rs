@@ -1,4 +1,4 @@
-//! Consumer groups of the newer protocol, which may have members of the classic one, and go over to it and back.
+//! Routes requests to consumer groups, and triggers their online upgrade and downgrade.
 
 use protocol_codec::messages::leave_group;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -22,7 +22,7 @@ use crate::group::size;
 use crate::runtime::StateMachine;
 
 impl Machine {
-    /// Everything that it writes counts already.
+    /// Handles ConsumerGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn consumer_heartbeat(
         &mut self,
         now: Now,
@@ -60,8 +60,7 @@ impl Machine {
         Ok(())
     }
 
-    /// A member of the new protocol takes a classic group with it that has members. One that is refused changes
-    /// nothing.
+    /// Upgrades a non-empty classic group when a consumer-protocol member joins. A rejected join changes nothing.
     fn upgrade(&mut self, now: Now, out: &mut Outcome, beat: &Beat) -> Result<(), Refusal> {
         let group_id = &beat.request.group_id;
         let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(()) };
@@ -92,7 +91,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Once nobody speaks the new protocol any more, the group goes back.
+    /// Downgrades a consumer group that has only classic members left.
     pub(super) fn downgrade(&mut self, now: Now, out: &mut Outcome, group_id: &StrBytes) {
         let mut ctx = context!(self, now, out);
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else { return };
@@ -109,7 +108,8 @@ impl Machine {
         }
     }
 
-    /// JoinGroup to a group that has gone over. False: it has no members, and is a classic one from now on.
+    /// Handles JoinGroup for a consumer group. Returns `false` if there is none, or if it was empty and has been
+    /// deleted.
     pub(super) fn join_consumers(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! What members ask of their group: to join, their assignment, that they live, to leave.
+//! Routes the classic protocol's requests: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
 use protocol_codec::messages::{heartbeat, join_group, leave_group, sync_group};
@@ -146,7 +146,7 @@ fn new_group(group_id: &StrBytes, now: Now) -> Record {
     Record::group(group_id, Some(value))
 }
 
-/// Refuses what the group's record could not hold.
+/// Rejects a request that would not fit in the group's record.
 fn check_join(config: &GroupConfig, now: Now, join: &Join) -> Result<(), ErrorCode> {
     let Join { request, client, .. } = join;
     if new_group(&request.group_id, now).batch_size() > config.record_bytes_max {

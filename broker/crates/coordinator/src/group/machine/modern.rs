@@ -1,4 +1,4 @@
-//! Groups of the newer protocols: how a heartbeat finds its group, and what time and others do to them.
+//! Routes heartbeats, timers, task results and records to KIP-848 style groups.
 
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -22,8 +22,8 @@ use crate::group::{consumer, share, size, streams};
 use crate::runtime::owned::owned_str;
 
 impl Machine {
-    /// Has `take` take a heartbeat for its group, which is made if the member joins and there is none yet. Everything
-    /// that it writes counts already.
+    /// Calls `handle` with the heartbeat's group, which a joining member creates if needed. Records are replayed as
+    /// they are written.
     pub(super) fn beat<P: Kind>(
         &mut self,
         now: Now,
@@ -44,7 +44,7 @@ impl Machine {
                     return not_found(format!("Group {group_id} is not a {} group.", P::NAME));
                 }
             }
-            // In Kafka's words, which are not the same for both.
+            // Kafka uses different messages for these two cases.
             None if member_epoch > JOINS => {
                 let (first, rest) = P::NAME.split_at(1);
                 let first = first.to_uppercase();
@@ -64,7 +64,7 @@ impl Machine {
         Ok(())
     }
 
-    /// A heartbeat that could not be answered counts as a sign of life.
+    /// Renews a member's session for a heartbeat that could not be handled.
     pub(super) fn hear(
         &mut self,
         now: Now,
@@ -89,7 +89,7 @@ impl Machine {
         }
     }
 
-    /// A group has kept its assignment for long enough.
+    /// Schedules a group's assignment after a delay has ended.
     pub(super) fn assign(&mut self, now: Now, out: &mut Outcome, group_id: &StrBytes) {
         let mut ctx = context!(self, now, out);
         match self.groups.get_mut(group_id) {
@@ -100,7 +100,7 @@ impl Machine {
         }
     }
 
-    /// Somebody has done what a group has asked for.
+    /// Passes a background task's result to its group.
     pub(super) fn solved(
         &mut self,
         now: Now,
@@ -118,7 +118,7 @@ impl Machine {
         }
     }
 
-    /// Each group of this protocol as `describe` shows it, in the order of the ids.
+    /// Describes groups of protocol `P`, in the order of `group_ids`.
     pub(super) fn describe<P: Kind, D: Described>(
         &self,
         group_ids: &[StrBytes],
@@ -138,7 +138,7 @@ impl Machine {
         group_ids.iter().map(describe).collect()
     }
 
-    /// Topics, brokers or settings have changed, or the log has just been loaded.
+    /// Re-evaluates all groups after a metadata change or a load.
     pub(super) fn refresh(&mut self, now: Now, out: &mut Outcome) {
         let mut ctx = context!(self, now, out);
         for group in self.groups.values_mut() {
@@ -151,7 +151,7 @@ impl Machine {
         }
     }
 
-    /// The time of a member is over.
+    /// Removes a member whose timer expired.
     pub(super) fn expire_member(
         &mut self,
         now: Now,
@@ -172,14 +172,14 @@ impl Machine {
         }
     }
 
-    /// Kinds that this release does not serve are passed over.
+    /// Replays a record of a KIP-848 style group. Unsupported record types are skipped.
     pub(super) fn replay_modern(&mut self, key: &Key, value: Option<&Value>) {
         let _is_known = self.replay_of::<Consumer>(key, value)
             || self.replay_of::<Streams>(key, value)
             || self.replay_of::<Share>(key, value);
     }
 
-    /// Whether it was a record of this protocol.
+    /// Replays a record if it belongs to protocol `P`, and returns whether it does.
     fn replay_of<P: Kind>(&mut self, key: &Key, value: Option<&Value>) -> bool {
         let Some(group_id) = P::group_of(key) else { return false };
         let is_of_group = matches!(
@@ -191,7 +191,7 @@ impl Machine {
         match self.groups.get_mut(group_id).and_then(P::of_mut) {
             Some(_) if is_of_group && value.is_none() => self.forget_group(group_id),
             Some(group) => P::replay(group, key, value),
-            // What is left of a group that is gone.
+            // A leftover tombstone of a deleted group.
             None if value.is_none() => {}
             None => {
                 let mut group = ModernGroup::<P>::new(group_id);

@@ -1,4 +1,4 @@
-//! Share groups: heartbeats, and what administrators do.
+//! Routes heartbeats and admin operations to share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::group::size;
 use crate::runtime::owned::owned_str;
 
 impl Machine {
-    /// Everything that it writes counts already.
+    /// Handles ShareGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn share_heartbeat(
         &mut self,
         now: Now,
@@ -40,7 +40,7 @@ impl Machine {
         beat: &Beat,
     ) -> Result<(), Refusal> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
-        // As in Kafka it takes the place of no other group, not even of one that nobody needs any more.
+        // As in Kafka, a share group never replaces another group, even an empty one.
         if self.groups.get(group_id).is_some_and(|group| !matches!(group, Group::Share(_))) {
             let message = format!("Group {group_id} is not a share group.");
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
@@ -55,7 +55,7 @@ impl Machine {
         })
     }
 
-    /// The epoch of a group with its states, for who reads them, or is to change them.
+    /// Returns the group's next epoch and its share partitions. With `is_change`, the group must be empty.
     pub(super) fn share_states(
         &self,
         group_id: &StrBytes,
@@ -86,15 +86,15 @@ impl Machine {
         };
         states::forget(&mut ctx, group, topics, deletion);
         if !group.members.is_empty() {
-            // They have come meanwhile, and begin anew.
+            // Members have joined in the meantime, so their partitions must be initialized again.
             raise_epoch(&mut ctx, group);
             ask(&mut ctx, group);
         }
         Ok((group.epochs.group, group.own.states.clone()))
     }
 
-    /// An operator is about to let a group without members begin somewhere else: what leaders knew of it before does
-    /// not count from this epoch on.
+    /// Bumps the epoch of an empty group before an offset reset, which fences the state that partition leaders have
+    /// cached.
     pub(super) fn raise_share_epoch(
         &mut self,
         now: Now,
@@ -125,7 +125,7 @@ impl Machine {
         Ok((group.epochs.group, group.own.states.clone()))
     }
 
-    /// An operator has let the group begin in these partitions.
+    /// Marks partitions as initialized after an offset reset.
     pub(super) fn begin_shares(
         &mut self,
         now: Now,
@@ -140,7 +140,7 @@ impl Machine {
     }
 }
 
-/// The share group that an operator speaks of. As in Kafka it is made if it is not there.
+/// Returns the share group of an admin operation. As in Kafka, a missing group is created.
 fn entry<'g>(
     groups: &'g mut BTreeMap<StrBytes, Group>,
     group_id: &StrBytes,

@@ -1,4 +1,4 @@
-//! Streams groups: heartbeats, and members that have no business there.
+//! Routes heartbeats to streams groups and rejects classic members.
 
 use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -13,7 +13,7 @@ use crate::group::streams::record::tombstones;
 use crate::runtime::StateMachine;
 
 impl Machine {
-    /// Everything that it writes counts already.
+    /// Handles StreamsGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn streams_heartbeat(
         &mut self,
         now: Now,
@@ -35,8 +35,8 @@ impl Machine {
         }
     }
 
-    /// JoinGroup to a streams group, which takes no such members. False: there is none, or it has no members and is a
-    /// classic group from now on.
+    /// Rejects JoinGroup for a streams group. Returns `false` if there is none, or if it was empty and has been
+    /// deleted.
     pub(super) fn join_streams(
         &mut self,
         now: Now,

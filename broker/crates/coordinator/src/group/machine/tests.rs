@@ -1,8 +1,7 @@
-//! The machine's specification: scripts in prose with every outcome written out, and what must
-//! hold after any history at all.
+//! Tests of the group state machine: scripts with golden output, and properties of random histories.
 //!
-//! `UPDATE_SCRIPTS=1 cargo test -p broker scripts` writes the outcomes as they are now; read the
-//! difference before you commit it.
+//! `UPDATE_SCRIPTS=1 cargo test -p broker scripts` regenerates the expected output. Review the diff before committing
+//! it.
 
 mod consumer;
 mod consumers;
@@ -64,7 +63,7 @@ scripts! {
 
 const NOW: Now = Now { ms: 0, wall_ms: 0 };
 
-/// How many records producer 7 writes, or that its transaction's coordinator is to be asked first.
+/// Commits an offset as producer 7. Returns the number of records, or the verification to retry with.
 fn commit(
     machine: &mut Machine,
     producer_epoch: i16,
@@ -91,7 +90,7 @@ fn commit(
     }
 }
 
-/// It would be pending for ever: nobody ends a transaction that its coordinator does not know of.
+/// Its offsets would stay pending forever, because the transaction coordinator would never end that transaction.
 #[test]
 fn a_late_commit_opens_no_transaction() {
     let mut machine = Machine::new(Arc::new(GroupConfig::default()));
@@ -109,12 +108,12 @@ fn a_late_commit_opens_no_transaction() {
     assert_eq!(commit(&mut machine, Verification::Missing), Ok(1), "the transaction is ongoing");
     machine.handle(NOW, Event::EndTransaction(Token(2), end));
     let asked = commit(&mut machine, Verification::Missing).unwrap_err();
-    // Between the coordinator's answer and the commit.
+    // The transaction ends between the verification and the commit.
     machine.handle(NOW, Event::EndTransaction(Token(3), end));
     assert!(commit(&mut machine, asked).is_err());
 }
 
-/// The marker of the transaction that it pretends to belong to would be refused as an older producer's.
+/// Otherwise the real transaction's marker would be rejected for its older epoch.
 #[test]
 fn nobody_joins_an_open_transaction_with_another_epoch() {
     let mut machine = Machine::new(Arc::new(GroupConfig::default()));

@@ -1,8 +1,8 @@
-//! Who gets what: the assignor is asked whenever the group's epoch has risen, one question at a time. What comes
-//! meanwhile is in the next one, so a thousand members that join at once cost a few assignments.
+//! Computes the target assignment after each group epoch bump.
 //!
-//! A heartbeat that finds the assignment outdated waits for the new one, which takes milliseconds: its answer then
-//! has what the member gets, and not the news that there will be some.
+//! Only one background task runs per group, and changes in the meantime are batched into the next, so a thousand
+//! concurrent joins cost a few assignments. A heartbeat waits for a running task, which takes milliseconds, so that its
+//! response already carries the new assignment.
 
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
@@ -19,13 +19,13 @@ use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::runtime::machine::MachineRecord as _;
 
-/// How much larger the record of what a member has can be than that of what it is to get.
+/// The maximum size ratio of a current assignment record to its target assignment record.
 const PROGRESS_TO_TARGET_MAX: usize = 4;
 
 /// The backoff before an assignment that exceeded the memory limit is computed again without a heartbeat.
 const ASSIGNMENT_RETRY_MS: i32 = 5_000;
 
-/// Has somebody work on the assignment, if it is outdated and nobody does.
+/// Schedules a background task if the target assignment is outdated and none is running.
 pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
     if group.live.asked.is_some() {
         return;
@@ -34,7 +34,7 @@ pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>
         Some(question) => question,
         None if !group.epochs.lacks_assignment() => return,
         None if group.members.is_empty() => {
-            // Nothing to ask. From this time on the offsets of the group grow old.
+            // An empty group needs no assignor. This record's timestamp starts the offset retention period.
             let record = P::assignment_record(&group.id, group.epochs.group, ctx.now.wall_ms);
             return group.write(ctx, record);
         }
@@ -46,11 +46,11 @@ pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>
     ctx.out.orders.push(Order { group_id: group.id.clone(), epoch, question });
 }
 
-/// Whether the group is to keep its assignment for longer. Its time comes by a timer.
+/// Returns whether the assignment interval has not elapsed yet. If so, sets a timer for its end.
 fn is_too_soon<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) -> bool {
     let interval_ms = assignment_interval_ms::<P>(ctx, &group.id);
     let age_ms = ctx.now.wall_ms.saturating_sub(group.epochs.assigned_at_ms);
-    // Nobody waits for longer because a clock was set back.
+    // Clamp the age, so that a clock that was set back does not extend the wait.
     let left_ms = i64::from(interval_ms).saturating_sub(age_ms.max(0));
     if left_ms <= 0 || group.epochs.assigned_at_ms == 0 {
         return false;
@@ -62,7 +62,7 @@ fn is_too_soon<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) -> bo
     true
 }
 
-/// Somebody has answered, or failed. Members that have come since get theirs with the next answer.
+/// Applies a task's result, which is `None` if it failed. Members that joined since wait for the next task.
 pub(crate) fn solved<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -70,7 +70,7 @@ pub(crate) fn solved<P: Protocol>(
     solution: Option<Solution>,
 ) {
     if group.live.asked != Some(epoch) {
-        // Of a group that had the same id before.
+        // The result belongs to an earlier group with the same ID.
         return;
     }
     group.live.asked = None;
@@ -96,7 +96,7 @@ pub(crate) fn solved<P: Protocol>(
     }
     ask(ctx, group);
     for (member_id, waiting) in std::mem::take(&mut group.live.waiting) {
-        // Without an answer to wait for there is none: the group keeps its assignment for a while.
+        // If no task is running, the next assignment is delayed, so respond with the current one.
         if waiting.epoch <= group.epochs.assignment || group.live.asked.is_none() {
             answer(ctx, group, &member_id, &waiting);
         } else {
@@ -114,7 +114,7 @@ fn postpone<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
     }
 }
 
-/// Writes down who is to get what, as far as that has changed; false if it does not fit into records.
+/// Writes the changed target assignments. Returns `false` if one does not fit into a record.
 fn take<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -124,7 +124,7 @@ fn take<P: Protocol>(
     let targets = assignment.iter().map(|(member_id, target)| {
         (group.live.renamed.get(member_id).unwrap_or(member_id), target)
     });
-    // One who is no member has come back twice since, or was in a group that had the same id before.
+    // An unknown member was replaced twice during the task, or belongs to an earlier group with the same ID.
     let is_for_others =
         targets.clone().any(|(member_id, _)| !group.members.contains_key(member_id));
     let changed = targets.filter(|(member_id, target)| {
@@ -142,13 +142,13 @@ fn take<P: Protocol>(
     let record = P::assignment_record(&group.id, epoch, ctx.now.wall_ms);
     group.write(ctx, record);
     if is_for_others && !group.epochs.lacks_assignment() {
-        // What they would have got goes to those who are here.
+        // Bump the epoch to reassign their partitions to the current members.
         P::shrink(ctx, group);
     }
     true
 }
 
-/// Who waits is told why, and asks again.
+/// Fails all pending requests. The clients retry.
 pub(crate) fn give_up<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -159,7 +159,7 @@ pub(crate) fn give_up<P: Protocol>(
     }
 }
 
-/// Answers a request, at once if the assignment is that of the group as it is now.
+/// Responds to a request immediately, or after the running background task if there is one.
 pub(crate) fn answer_in_time<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -171,7 +171,7 @@ pub(crate) fn answer_in_time<P: Protocol>(
         return answer(ctx, group, member_id, &waiting);
     }
     if let Some(older) = group.live.waiting.insert(member_id.clone(), waiting) {
-        // Nobody listens there any more: a member has one heartbeat at a time.
+        // A member has one heartbeat in flight, so the client has abandoned the older one.
         P::refuse(ctx, member_id, &older, &ErrorCode::CoordinatorLoadInProgress.into());
     }
 }
@@ -191,7 +191,7 @@ fn answer<P: Protocol>(
     P::answer(ctx, group, member_id, waiting, has_changed);
 }
 
-/// Takes a member one step further, if there is one; whether it is told to have other things than before.
+/// Runs one reconciliation step. Returns whether the assigned partitions changed, or `None` if there is no step.
 fn lead_on<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -204,7 +204,7 @@ fn lead_on<P: Protocol>(
     let next = member.progress.next(epoch, &target, owned, is_free)?;
     let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
     if next.step != Step::Revoking || member.speaks_classic() {
-        // Who speaks the classic protocol has a time for each of its steps instead.
+        // Classic members have a timer for each JoinGroup and SyncGroup instead.
         ctx.timers.cancel(&key);
     } else if member.progress.step != Step::Revoking || next.epochs != member.progress.epochs {
         ctx.set_timer(key, P::rebalance_timeout_ms(&member.said));

@@ -1,7 +1,7 @@
-//! Who may commit and fetch the offsets of a group.
+//! Validates offset commits and fetches against member epochs.
 //!
-//! A member that has been led on since it was asked for its offsets commits with the epoch that it had then. That
-//! counts for what has been its own since (KIP-1251); for the rest another one may have gone on already.
+//! A member may commit with an older epoch if it has owned the partitions since that epoch (KIP-1251). For other
+//! partitions, another member may already have committed later offsets.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::offset_commit::Request;
@@ -10,12 +10,12 @@ use super::group::{Member, ModernGroup};
 use super::protocol::Protocol;
 use crate::group::event::OffsetFetch;
 
-/// First version of OffsetCommit whose clients know what a member epoch is.
+/// The first OffsetCommit version that supports member epochs.
 const VERSION_MEMBER_EPOCH: i16 = 9;
 
 impl<P: Protocol> ModernGroup<P> {
-    /// Whether the offsets of a request are taken: all or none. `version` is that of OffsetCommit; transactions can say
-    /// an epoch in every one of theirs.
+    /// Validates a commit as a whole. `version` is the OffsetCommit version, or `None` for TxnOffsetCommit, which
+    /// supports member epochs in all versions.
     pub(crate) fn admit_commit(
         &self,
         version: Option<i16>,
@@ -23,7 +23,7 @@ impl<P: Protocol> ModernGroup<P> {
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id_or_member_epoch;
         let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
-        // Whoever assigns partitions to itself, or an administrator.
+        // The commit comes from a consumer with manual assignment or from an admin client.
         if epoch < 0 && (self.members.is_empty() || (version.is_none() && names_nobody)) {
             return Ok(());
         }
@@ -45,7 +45,8 @@ impl<P: Protocol> ModernGroup<P> {
         if epoch == current || (is_older && had_all()) { Ok(()) } else { Err(stale(member)) }
     }
 
-    /// Who names no member may fetch; who does has to be up to date, or would go on from where another one was.
+    /// Validates an offset fetch. A request with a member ID needs the current epoch, so that a stale member cannot
+    /// resume from another member's offsets.
     pub(crate) fn admit_fetch(&self, request: &OffsetFetch) -> Result<(), ErrorCode> {
         let Some(member_id) = &request.member_id else {
             return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };

@@ -1,26 +1,25 @@
-//! The epochs of a group, and those that a member may name.
+//! Group, assignment and member epochs.
 //!
-//! The group's epoch rises with everything that may change who gets what. The assignor follows it: the epoch of
-//! the assignment is that of the group for which it was computed. A member's epoch is that of the assignment to
-//! which it has been led.
+//! The group epoch is bumped by every change that can affect the assignment. The assignment epoch is the group epoch
+//! for which the target assignment was computed. A member's epoch is the assignment epoch that it has reconciled to.
 
 use super::refusal::Refusal;
 
-/// What the member epoch of a heartbeat says instead: that its member joins, ...
+/// The member epoch of a joining member.
 pub(crate) const JOINS: i32 = 0;
-/// ... leaves for good, ...
+/// The member epoch of a leaving member.
 pub(crate) const LEAVES: i32 = -1;
-/// ... or leaves as a static member that will be back.
+/// The member epoch of a static member that leaves temporarily.
 pub(crate) const LEAVES_FOR_NOW: i32 = -2;
 
-/// The epoch of a group that nobody has joined yet: 0 is who joins.
+/// The epoch of a new group. 0 is reserved for joining members.
 const NEW_GROUP: i32 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Epochs {
     pub(crate) group: i32,
     pub(crate) assignment: i32,
-    /// When the assignment was made, in milliseconds since the epoch; 0 if it is not known.
+    /// When the assignment was computed, in milliseconds since the Unix epoch, or 0 if unknown.
     pub(crate) assigned_at_ms: i64,
 }
 
@@ -33,13 +32,13 @@ impl Epochs {
         self.group.wrapping_add(1).max(NEW_GROUP)
     }
 
-    /// Whether the assignment is older than what the group is like now.
+    /// Returns whether the target assignment is older than the group epoch.
     pub(crate) fn lacks_assignment(self) -> bool {
         self.group > self.assignment
     }
 }
 
-/// Where a member is, as its heartbeats may say it.
+/// The epochs that a member's heartbeat may carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MemberEpochs {
     pub(crate) current: i32,
@@ -47,8 +46,8 @@ pub(crate) struct MemberEpochs {
 }
 
 impl MemberEpochs {
-    /// Whether the member goes on from where it is. One that names the epoch before has not heard the answer that
-    /// led it here, and tells it again: true, if it claims nothing that others may have meanwhile.
+    /// Validates a heartbeat's epoch. The previous epoch means that the last response was lost. It is accepted if the
+    /// member claims no partitions that others may own by now.
     pub(crate) fn admit(
         self,
         kind: &str,
@@ -58,7 +57,7 @@ impl MemberEpochs {
         if received == self.current {
             return Ok(Heard::All);
         }
-        // Who has said that it goes has heard everything.
+        // A member that has left cannot have missed a response.
         let may_have_missed_one = received == self.previous && received > 0 && self.current > 0;
         if may_have_missed_one && claims_only_its_own() {
             return Ok(Heard::NotTheLast);
@@ -72,7 +71,7 @@ impl MemberEpochs {
     }
 }
 
-/// Which answers a member has heard, by the epoch that it names.
+/// Whether a member has received the latest response, according to its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Heard {
     All,

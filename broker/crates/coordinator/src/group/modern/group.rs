@@ -1,7 +1,7 @@
-//! One group of a newer protocol: its members, who gets what, and who has what. `P` is the protocol.
+//! The state of a KIP-848 style group with protocol `P`: its members and their target and current assignments.
 //!
-//! Invariants, checked by [`ModernGroup::check`] after every event: a static member is reached by its instance id;
-//! nobody waits for the assignor who is not a member; the epoch of no member is beyond that of the assignment.
+//! Invariants, checked by [`ModernGroup::check`] after every event: static members are indexed by instance ID, only
+//! members have pending requests, and no member epoch exceeds the assignment epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::runtime::owned::owned_str;
 pub(crate) struct ModernGroup<P: Protocol> {
     pub(crate) id: StrBytes,
     pub(crate) epochs: Epochs,
-    /// Ordered by member id, so that every choice among them is the same in every run.
+    /// Ordered by member ID, so that choices among members are deterministic.
     pub(crate) members: BTreeMap<StrBytes, Member<P>>,
     /// Instance id to member id.
     pub(crate) static_members: BTreeMap<StrBytes, StrBytes>,
-    /// Who is to get what.
+    /// The target assignment, by member ID.
     pub(crate) targets: BTreeMap<StrBytes, Arc<Parts<P::Place>>>,
-    /// What only groups of this protocol have.
+    /// The protocol-specific state.
     pub(crate) own: P,
-    /// What no record holds.
+    /// Transient state, which is not stored in records.
     pub(crate) live: Live<P>,
 }
 
@@ -39,24 +39,24 @@ pub(crate) struct Member<P: Protocol> {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Live<P: Protocol> {
-    /// The group epoch about which somebody has been asked, and has yet to answer.
+    /// The group epoch of the running background task, if any.
     pub(crate) asked: Option<i32>,
-    /// Static members that have come back since: old member id to new one.
+    /// Maps old to new IDs of static members that were replaced during the running task.
     pub(crate) renamed: BTreeMap<StrBytes, StrBytes>,
-    /// Requests that are answered once the assignor is done.
+    /// Requests that wait for the running task.
     pub(crate) waiting: BTreeMap<StrBytes, Waiting<P>>,
-    /// The newest connection of each member. What comes by an older one was sent before.
+    /// The newest connection of each member. Requests on older connections are stale.
     pub(crate) connections: BTreeMap<StrBytes, u64>,
     pub(crate) own: P::Live,
 }
 
-/// A request of a member that is to be answered.
+/// A member's request that has no response yet.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Waiting<P: Protocol> {
     pub(crate) token: Token,
-    /// The group's epoch that it has seen, or made.
+    /// The group epoch after the request was applied.
     pub(crate) epoch: i32,
-    /// What the member says that it has, if it says so.
+    /// The partitions that the member reported as owned, if any.
     pub(crate) owned: Option<Parts<P::Place>>,
     pub(crate) asks: P::Asks,
 }
@@ -102,7 +102,7 @@ impl<P: Protocol> ModernGroup<P> {
         if self.members.is_empty() { State::Empty } else { P::state(self) }
     }
 
-    /// How far the members have come on their way to what they get.
+    /// Derives the state of a non-empty group from its members' reconciliation.
     pub(crate) fn reconciliation(&self) -> State {
         if self.epochs.lacks_assignment() {
             State::Assigning
@@ -113,7 +113,7 @@ impl<P: Protocol> ModernGroup<P> {
         }
     }
 
-    /// Since when it has no members; `None` if it has some, or it is not known.
+    /// Returns when the group became empty, or `None` if it has members or the time is unknown.
     pub(crate) fn empty_since_ms(&self) -> Option<i64> {
         let at_ms = self.epochs.assigned_at_ms;
         (self.members.is_empty() && at_ms > 0).then_some(at_ms)
@@ -123,7 +123,7 @@ impl<P: Protocol> ModernGroup<P> {
         self.targets.get(member_id).cloned().unwrap_or_default()
     }
 
-    /// The group as records tell it.
+    /// Returns a copy without the transient state.
     #[cfg(test)]
     pub(crate) fn recorded(&self) -> Self {
         Self { live: Live::default(), ..self.clone() }

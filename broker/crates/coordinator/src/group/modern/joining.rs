@@ -1,4 +1,4 @@
-//! Whom a heartbeat is of: a member, a new one, or a static one that has come back under a new member id.
+//! Identifies the sender of a heartbeat: an existing member, a new member, or a static member with a new member ID.
 
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
@@ -13,29 +13,29 @@ use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::runtime::budget::Size;
 
-/// What every heartbeat says of who sends it.
+/// The sender fields that the heartbeats of all protocols have.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sender<'a, P: Protocol> {
     pub(crate) member_id: &'a StrBytes,
     pub(crate) member_epoch: i32,
     pub(crate) instance_id: Option<&'a StrBytes>,
-    /// The connection's number; a later one has a larger one.
+    /// The connection number, which increases with each new connection.
     pub(crate) connection: u64,
-    /// What the member says that it has; `None` if that has not changed.
+    /// The partitions that the member owns, or `None` if they are unchanged.
     pub(crate) owned: Option<&'a Parts<P::Place>>,
 }
 
-/// Who speaks.
+/// How the sender of a heartbeat relates to the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Speaker {
     New,
     Known(Heard),
-    /// In the place of this one, which had the same instance id.
+    /// Replaces the member with this ID, which has the same instance ID.
     Instead(StrBytes),
 }
 
 impl Speaker {
-    /// The member as it is known, perhaps by its old id.
+    /// Returns the existing member, which may be stored under the old ID.
     pub(crate) fn known<'g, P: Protocol>(
         &self,
         group: &'g ModernGroup<P>,
@@ -93,8 +93,8 @@ pub(crate) fn identify<P: Protocol>(
     epochs.admit(P::NAME, sender.member_epoch, claims_only_its_own).map(Speaker::Known)
 }
 
-/// Whether this was sent before something that the member has said since by another connection. Nobody waits for its
-/// answer, and what it says may not be true any more.
+/// Returns whether the member has since used a newer connection. The client has abandoned such a request, and its
+/// contents may be outdated.
 pub(super) fn is_late<P: Protocol>(group: &ModernGroup<P>, sender: &Sender<'_, P>) -> bool {
     let newest = group.live.connections.get(sender.member_id);
     newest.is_some_and(|newest| *newest > sender.connection)
@@ -118,7 +118,7 @@ fn take_place<P: Protocol>(
     instance_id: &StrBytes,
     holder: &StrBytes,
 ) -> Result<Speaker, Refusal> {
-    // One that still speaks the classic protocol gives way, as it does there.
+    // A classic member is always replaced, as in a classic group.
     let gives_way =
         |old: &Member<P>| old.progress.epochs.current == LEAVES_FOR_NOW || old.speaks_classic();
     if group.members.get(holder).is_none_or(gives_way) {
@@ -127,7 +127,7 @@ fn take_place<P: Protocol>(
     Err(Refusal::unreleased_instance(member_id, instance_id, holder))
 }
 
-/// Gives a static member's place, with all that it has, to its new self. Nobody has to rebalance.
+/// Moves a static member's metadata and assignments to its new ID, without a rebalance.
 pub(crate) fn replace<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -141,7 +141,7 @@ pub(crate) fn replace<P: Protocol>(
     for record in P::member_tombstones(&group.id, old_id) {
         group.write(ctx, record);
     }
-    // Its old self reads nothing any more.
+    // The old instance has stopped consuming, so no revocation is pending.
     let epochs = MemberEpochs { current: JOINS, previous: JOINS };
     let progress = Progress { epochs, assigned: old.progress.assigned, ..Progress::default() };
     for record in [
@@ -156,7 +156,7 @@ pub(crate) fn replace<P: Protocol>(
     }
 }
 
-/// Ends what runs for a member that is about to be no more.
+/// Cancels the timers and fails the pending request of a member that is about to be removed.
 pub(super) fn dismiss<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -172,8 +172,8 @@ pub(super) fn dismiss<P: Protocol>(
     group.live.connections.remove(member_id);
 }
 
-/// The member has been heard of by this connection. Whether it may not know what it has: it is new here, has missed
-/// an answer, or has connected anew.
+/// Renews the member's session and records its connection. Returns whether the member may not know its assignment,
+/// because it is new, missed a response or reconnected.
 pub(crate) fn hear<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,

@@ -1,4 +1,4 @@
-//! Going, for good or for a while, and being given up on.
+//! Removes members that leave or time out, and handles the temporary leave of static members.
 
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
@@ -13,7 +13,7 @@ use super::refusal::Refusal;
 use crate::group::context::Context;
 use crate::group::timer::TimerKey;
 
-/// A heartbeat that says so.
+/// Handles a heartbeat with a leave epoch.
 pub(crate) fn leave<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -42,14 +42,14 @@ pub(crate) fn leave<P: Protocol>(
     Ok(())
 }
 
-/// It keeps what it has until it is back, or its session is over.
+/// Keeps a static member's assignment until it rejoins or its session expires.
 fn leave_for_now<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
 ) {
     let Some(member) = group.members.get(member_id) else { return };
-    // What it was to give up, it has given up.
+    // Leaving completes any pending revocation.
     let revocation = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
     ctx.timers.cancel(&revocation);
     let mut progress = member.progress.clone();
@@ -62,7 +62,7 @@ fn leave_for_now<P: Protocol>(
     group.write(ctx, record);
 }
 
-/// A member was not heard of in time, or has not given up what it was told to.
+/// Fences a member whose session or rebalance timeout expired.
 pub(crate) fn expire<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -75,7 +75,7 @@ pub(crate) fn expire<P: Protocol>(
     }
 }
 
-/// The others get what these had.
+/// Removes members and schedules the reassignment of their partitions.
 pub(crate) fn remove<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
@@ -91,7 +91,7 @@ pub(crate) fn remove<P: Protocol>(
     ask(ctx, group);
 }
 
-/// The group has just been loaded: its members have their time from now on to show that they live.
+/// Starts the session and revocation timers of a newly loaded group.
 pub(crate) fn watch<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) {
     let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
     for (member_id, member) in &group.members {

@@ -1,31 +1,31 @@
-//! One member on its way to its part of the assignment.
+//! Reconciles one member's current assignment with its target assignment.
 //!
-//! It first gives up what it is to lose, and says so; then it takes what is free of what it is to get, at once,
-//! and the rest as soon as others have given it up. What it keeps it never stops reading.
+//! The member first revokes the partitions that it loses and acknowledges that. It then gets the free partitions of its
+//! target immediately, and the rest when their owners release them. It never stops consuming the partitions that it
+//! keeps.
 //!
-//! `K` says to what a number belongs: a topic of which it is a partition, or whatever else a protocol hands out.
-//! Invariant of the group, with [`Progress::holds`] of all members: nobody holds what another one holds. It is
-//! kept by `is_free`.
+//! `K` identifies the resource that a partition number belongs to, such as a topic or subtopology. `is_free` maintains
+//! the invariant that [`CurrentAssignment::holds`] is true for at most one member.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::epochs::MemberEpochs;
 
-/// What is handed out: numbers by what they belong to.
+/// Partition numbers by resource.
 pub(crate) type Parts<K> = BTreeMap<K, BTreeSet<i32>>;
 
-/// The same with the epoch in which each was assigned (KIP-1251).
+/// Partition numbers by resource, each with the epoch in which it was assigned (KIP-1251).
 pub(crate) type Held<K> = BTreeMap<K, BTreeMap<i32, i32>>;
 
-/// The numbers are Kafka's, in records.
+/// The reconciliation state of a member. The values are those of Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Step {
-    /// It has its part of the assignment of its epoch.
+    /// The member has its full assignment for its epoch.
     #[default]
     Stable = 0,
-    /// It has yet to give something up.
+    /// The member must revoke partitions.
     Revoking = 1,
-    /// It waits for what others have yet to give up.
+    /// The member waits for other members to release partitions.
     Waiting = 2,
 }
 
@@ -33,9 +33,9 @@ pub(crate) enum Step {
 pub(crate) struct Progress<K> {
     pub(crate) epochs: MemberEpochs,
     pub(crate) step: Step,
-    /// What the member reads, or is told to.
+    /// The partitions assigned to the member.
     pub(crate) assigned: Held<K>,
-    /// What it is told to give up, and may still read.
+    /// The partitions pending revocation, which the member may still be consuming.
     pub(crate) revoking: Held<K>,
 }
 
@@ -51,24 +51,24 @@ impl<K: Ord + Clone> Progress<K> {
         self.step == Step::Stable && self.epochs.current == target_epoch
     }
 
-    /// Whether nobody else may have this.
+    /// Returns whether the partition is assigned or pending revocation.
     pub(crate) fn holds(&self, key: &K, part: i32) -> bool {
         contains(&self.assigned, key, part) || contains(&self.revoking, key, part)
     }
 
-    /// Since which epoch the member has this.
+    /// Returns the epoch in which the member got the partition.
     pub(crate) fn since(&self, key: &K, part: i32) -> Option<i32> {
         let of = |held: &Held<K>| held.get(key).and_then(|parts| parts.get(&part).copied());
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
-    /// Whether a member that owns this claims nothing that others may have.
+    /// Returns whether the member holds all partitions in `owned`.
     pub(crate) fn covers(&self, owned: &Parts<K>) -> bool {
         owned.iter().all(|(key, parts)| parts.iter().all(|part| self.holds(key, *part)))
     }
 
-    /// The next step towards the target, as far as it is possible now; `None` if nothing changes. `owned` is what
-    /// the member has just said that it reads; `None` if it has not said so, and then it has given nothing up.
+    /// Returns the next reconciliation step, or `None` if nothing changes. `owned` is the set that the member just
+    /// reported. If it is `None`, the member has revoked nothing.
     pub(crate) fn next(
         &self,
         target_epoch: i32,
@@ -79,7 +79,7 @@ impl<K: Ord + Clone> Progress<K> {
         let next = match self.step {
             Step::Stable if self.epochs.current == target_epoch => return None,
             Step::Revoking if owns(owned, &self.revoking) => return None,
-            // What the last assignment took away is given up: that one is done, whatever has come since.
+            // The revocation is acknowledged, so that epoch is complete even if newer assignments exist.
             Step::Revoking => self.towards(
                 self.epochs.current.saturating_add(1),
                 target_epoch,
@@ -110,7 +110,7 @@ impl<K: Ord + Clone> Progress<K> {
         let mut step = Step::Stable;
         for (key, parts) in target {
             for part in parts.iter().filter(|part| !contains(&self.assigned, key, **part)) {
-                // What this very member has just given up is free too.
+                // Partitions that this member has just revoked are also available to it.
                 if is_free(key, *part) || self.holds(key, *part) {
                     assigned.entry(key.clone()).or_default().insert(*part, target_epoch);
                 } else {
@@ -121,7 +121,7 @@ impl<K: Ord + Clone> Progress<K> {
         Self { epochs: self.at(target_epoch), step, assigned, revoking: Held::new() }
     }
 
-    /// The epochs once the member has come to this one.
+    /// Returns the member's epochs after it moves to `epoch`.
     fn at(&self, epoch: i32) -> MemberEpochs {
         if epoch == self.epochs.current {
             self.epochs
@@ -135,13 +135,13 @@ pub(crate) fn contains<K: Ord>(held: &Held<K>, key: &K, part: i32) -> bool {
     held.get(key).is_some_and(|parts| parts.contains_key(&part))
 }
 
-/// Whether there is anything here that the member may still read.
+/// Returns whether the member may still be consuming any partition in `held`.
 fn owns<K: Ord>(owned: Option<&Parts<K>>, held: &Held<K>) -> bool {
     let Some(owned) = owned else { return !held.is_empty() };
     owned.iter().any(|(key, parts)| parts.iter().any(|part| contains(held, key, *part)))
 }
 
-/// What is wanted of this, and the rest.
+/// Splits `held` into the wanted partitions and the rest.
 fn split<K: Ord + Clone>(
     held: &Held<K>,
     is_wanted: impl Fn(&K, i32) -> bool,
@@ -156,7 +156,7 @@ fn split<K: Ord + Clone>(
     (wanted, rest)
 }
 
-/// Without the epochs.
+/// Returns the partitions without their epochs.
 pub(crate) fn parts<K: Ord + Clone>(held: &Held<K>) -> Parts<K> {
     held.iter().map(|(key, parts)| (key.clone(), parts.keys().copied().collect())).collect()
 }
@@ -172,7 +172,7 @@ mod tests {
         Parts::from([('t', parts.iter().copied().collect())])
     }
 
-    /// Epoch, step, assigned with epochs, revoking.
+    /// Formats the epoch, state, assigned partitions and partitions pending revocation.
     fn shown(progress: &Progress<char>) -> String {
         let list = |held: &Held<char>| {
             let parts = held.values().flatten().map(|(part, epoch)| format!("{part}@{epoch}"));

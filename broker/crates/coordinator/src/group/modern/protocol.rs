@@ -1,5 +1,5 @@
-//! What each of the newer protocols says for itself; all else is the same for all of them, and is beside. The type
-//! that implements this is what the groups of a protocol have of their own: [`ModernGroup::own`].
+//! The hooks through which each KIP-848 style protocol extends the shared code. The implementing type holds the
+//! protocol-specific state, [`ModernGroup::specific`].
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -19,53 +19,53 @@ use crate::group::order::{Question, Solution};
 use crate::group::record::Record;
 use crate::group::size::{AssignedSize, MemberSize};
 
-/// Who is to get what, by member id.
+/// A target assignment, by member ID.
 pub(crate) type Assignment<K> = BTreeMap<StrBytes, Arc<Parts<K>>>;
 
-/// What has come of a question.
+/// The protocol's interpretation of a background task's result.
 pub(crate) enum Solved<K> {
     Assignment(Assignment<K>),
-    /// It was one of those before, and the next one can be asked.
+    /// A prerequisite task finished, so the next task can be scheduled.
     Before,
-    /// Others whom it takes cannot be reached; members ask again.
+    /// Another coordinator is unreachable. The members retry.
     NotNow,
     Failed,
 }
 
-/// What the records have of every protocol.
+/// Builds the records that all protocols have.
 pub(crate) trait Records {
-    /// What is handed out are numbers of one of these: partitions of a topic, tasks of a part of an application.
+    /// What partition numbers refer to: a topic, or a subtopology and task role.
     type Place: Debug + Clone + Ord + AssignedSize;
-    /// What a member says of itself; all of it is in its record.
+    /// A member's metadata, as stored in its record.
     type Said: Debug + Clone + PartialEq + Default + MemberSize;
 
     fn member_record(group_id: &StrBytes, member_id: &StrBytes, said: &Self::Said) -> Record;
-    /// What a member is to get.
+    /// Builds a member's target assignment record.
     fn target_record(
         group_id: &StrBytes,
         member_id: &StrBytes,
         target: &Parts<Self::Place>,
     ) -> Record;
-    /// How far a member has come.
+    /// Builds a member's current assignment record.
     fn progress_record(
         group_id: &StrBytes,
         member_id: &StrBytes,
         progress: &Progress<Self::Place>,
     ) -> Record;
-    /// All members' targets are of this epoch.
+    /// Builds the record that sets the assignment epoch.
     fn assignment_record(group_id: &StrBytes, epoch: i32, at_ms: i64) -> Record;
-    /// What removes a member. The order is Kafka's: what is there without the rest would make the member again.
+    /// Builds a member's tombstones, in Kafka's order. Any record left without the others would recreate the member.
     fn member_tombstones(group_id: &StrBytes, member_id: &StrBytes) -> [Record; 3];
 }
 
-/// One protocol, beside its records.
+/// The behavior of one protocol.
 pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
-    /// As messages call its groups.
+    /// The group type in messages.
     const NAME: &'static str;
 
-    /// What a group has of its own that no record holds.
+    /// The protocol-specific transient state.
     type Live: Debug + Clone + PartialEq + Default;
-    /// What a member asks that waits for an assignment.
+    /// The protocol-specific details of a pending request.
     type Asks: Debug + Clone + PartialEq;
 
     // Members.
@@ -73,34 +73,33 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     fn max_size(config: &GroupConfig) -> usize;
     fn assignment_interval(config: &GroupConfig) -> AssignmentInterval;
     fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32;
-    /// Within which time a member has to give up what it is told to.
+    /// Returns the time that a member has to revoke partitions.
     fn rebalance_timeout_ms(said: &Self::Said) -> i32;
     fn instance_id(said: &Self::Said) -> Option<&StrBytes>;
-    /// Of a member that speaks the classic protocol, since its group is on the way from one to the other.
+    /// Returns the session timeout of a member that uses the classic protocol during an online migration.
     fn classic_session_timeout_ms(_said: &Self::Said) -> Option<i32> {
         None
     }
 
-    // What records say.
+    // Replay.
 
-    /// The group to which a record belongs; `None` if it is of another protocol.
+    /// Returns a record's group ID, or `None` if it belongs to another protocol.
     fn group_of(key: &Key) -> Option<&StrBytes>;
-    /// What a record says. Each sets one thing, so that a log from which compaction has taken the older ones gives
-    /// the same.
+    /// Applies a record. Each record overwrites one piece of state, so a compacted log gives the same result.
     fn replay(group: &mut ModernGroup<Self>, key: &Key, value: Option<&Value>);
 
-    // Who has what.
+    // Ownership.
 
-    /// Notes that a member has this, or has it no more.
+    /// Records that a member has acquired or released `held`.
     fn set_holder(&mut self, _member_id: &StrBytes, _held: &Held<Self::Place>, _has: bool) {}
-    /// Whether a member may have this now.
+    /// Returns whether the member may acquire the partition now.
     fn is_free(
         group: &ModernGroup<Self>,
         member_id: &StrBytes,
         place: &Self::Place,
         part: i32,
     ) -> bool;
-    /// Since which epoch the member has what reads this partition.
+    /// Returns the epoch in which the member got this partition, or the task that consumes it.
     fn reads_since(
         group: &ModernGroup<Self>,
         member: &Member<Self>,
@@ -108,11 +107,11 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
         partition: i32,
     ) -> Option<i32>;
 
-    // Who is to get what.
+    // Target assignment.
 
-    /// Members have gone: the others get what they had, so the group's epoch rises.
+    /// Bumps the group epoch after members were removed.
     fn shrink(ctx: &mut Context<'_>, group: &mut ModernGroup<Self>);
-    /// What is to be found out or done before the assignor can be asked.
+    /// Returns a task that must finish before the assignor can run.
     fn question_before(_: &mut Context<'_>, _: &mut ModernGroup<Self>) -> Option<Question> {
         None
     }
@@ -120,18 +119,18 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     fn is_assignment_delayed(_: &Context<'_>, _: &ModernGroup<Self>) -> bool {
         false
     }
-    /// What the assignor is asked.
+    /// Returns the task that runs the assignor.
     fn question(ctx: &Context<'_>, group: &ModernGroup<Self>) -> Question;
-    /// `None`: it could not be worked on.
+    /// Interprets a task's result, which is `None` if the task failed.
     fn solved(
         ctx: &mut Context<'_>,
         group: &mut ModernGroup<Self>,
         solution: Option<Solution>,
     ) -> Solved<Self::Place>;
 
-    // Answers.
+    // Responses.
 
-    /// The member is as far as it can come now; `has_changed`: it is to have other things than before.
+    /// Responds to a member after reconciliation. `has_changed` is whether its assigned partitions changed.
     fn answer(
         ctx: &mut Context<'_>,
         group: &mut ModernGroup<Self>,
@@ -146,10 +145,10 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
         refusal: &Refusal,
     );
 
-    /// Where a group is that has members.
+    /// Returns the state of a non-empty group.
     fn state(group: &ModernGroup<Self>) -> State {
         group.reconciliation()
     }
-    /// Checks the invariants of what is its own.
+    /// Checks the protocol-specific invariants.
     fn check(_group: &ModernGroup<Self>) {}
 }

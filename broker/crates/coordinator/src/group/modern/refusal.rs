@@ -1,4 +1,4 @@
-//! Why a request of the newer protocols is refused: an error, and Kafka's words for it, which clients log.
+//! Errors of KIP-848 style requests: an error code and Kafka's message, which clients log.
 
 use protocol_codec::{ErrorCode, StrBytes};
 

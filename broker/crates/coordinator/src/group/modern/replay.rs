@@ -1,5 +1,5 @@
-//! What records of the newer protocols change, the same in all of them: the live path, a restart and a failover
-//! alike. What a record holds is changed by this alone, right when it is written.
+//! Record replay shared by the KIP-848 style protocols. Persistent state changes only here, both during a load and
+//! immediately when a record is written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::group::record::Record;
 use crate::runtime::owned::owned_str;
 
 impl<P: Protocol> ModernGroup<P> {
-    /// Writes a record, which counts from now on.
+    /// Writes a record and applies it immediately.
     pub(crate) fn write(&mut self, ctx: &mut Context<'_>, record: Record) {
         if let Record::Modern { key, value } = &record {
             P::replay(self, key, value.as_ref());
@@ -23,13 +23,13 @@ impl<P: Protocol> ModernGroup<P> {
         ctx.out.records.push(record);
     }
 
-    /// The assignment of this epoch is complete.
+    /// Sets the assignment epoch after all target assignments are written.
     pub(crate) fn set_assigned(&mut self, epoch: i32, at_ms: i64) {
         self.epochs.assignment = epoch;
         self.epochs.assigned_at_ms = at_ms;
     }
 
-    /// What a member says of itself; `None`: it is no member any more.
+    /// Sets a member's metadata, or removes the member if it is `None`.
     pub(crate) fn set_said(&mut self, member_id: &StrBytes, said: Option<P::Said>) {
         let Some(said) = said else { return self.forget(member_id) };
         let instance_id = P::instance_id(&said).cloned();
@@ -67,7 +67,7 @@ impl<P: Protocol> ModernGroup<P> {
         }
     }
 
-    /// How far a member has come; `None`: it has nothing any more.
+    /// Sets a member's current assignment, or clears it if it is `None`.
     pub(crate) fn set_progress(
         &mut self,
         member_id: &StrBytes,
@@ -91,7 +91,7 @@ impl<P: Protocol> ModernGroup<P> {
     }
 }
 
-/// How far a member has come, as its record says it: its epochs, the number of its step, and what it has.
+/// Builds a current assignment from the fields of its record.
 pub(crate) fn progress<K: Ord>(
     (current, previous): (i32, i32),
     step: i8,
@@ -104,7 +104,7 @@ pub(crate) fn progress<K: Ord>(
         0 => {}
         1 => progress.step = Step::Revoking,
         2 => progress.step = Step::Waiting,
-        // A step of a later release: the member gives everything up, and begins again.
+        // An unknown state from a later release: the member revokes everything and starts over.
         _ => {
             for (place, parts) in std::mem::take(&mut progress.assigned) {
                 progress.revoking.entry(place).or_default().extend(parts);
@@ -115,8 +115,8 @@ pub(crate) fn progress<K: Ord>(
     progress
 }
 
-/// Where a record does not say since when a member has something (those of Kafka before 4.4, of share groups): since
-/// its present epoch, at the latest.
+/// Pairs partitions with their assignment epochs. Records from Kafka before 4.4 and of share groups have none, so the
+/// member epoch is the fallback.
 pub(crate) fn with_epochs(
     parts: &[i32],
     epochs: Option<&[i32]>,

@@ -1,16 +1,16 @@
-//! The states of a group of a newer protocol.
+//! The states of a KIP-848 style group.
 
 use crate::group::classic::state::GroupState;
 
-/// Names are on the wire (ListGroups and the descriptions of groups) and in every monitoring tool.
+/// The state of a group. ListGroups and the describe APIs expose these names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Empty,
-    /// An application lacks topics, or they do not fit together.
+    /// The topics of a streams group are missing or incorrectly partitioned.
     NotReady,
-    /// The assignor has yet to say who gets what.
+    /// The target assignment is outdated.
     Assigning,
-    /// Members are on their way to what they get.
+    /// Members are converging on the target assignment.
     Reconciling,
     Stable,
 }
@@ -26,7 +26,7 @@ impl State {
         }
     }
 
-    /// In the words of the classic protocol.
+    /// Returns the closest classic group state.
     pub(crate) const fn as_classic(self) -> GroupState {
         match self {
             State::Empty => GroupState::Empty,

@@ -1,7 +1,7 @@
-//! What a group reads, out of the cluster's metadata.
+//! The metadata of a group's subscribed topics.
 //!
-//! A change that may concern who gets what changes the group's [`hash`], which its record holds: so a coordinator
-//! that has just loaded the group notices what has changed meanwhile.
+//! Any change that can affect the assignment changes the group's [`hash`]. The hash is stored in the group's record, so
+//! a newly loaded coordinator detects the changes that it missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use protocol_codec::{StrBytes, Uuid};
 
 use crate::group::assignor::Topic;
 
-/// Of a group that reads nothing, as in Kafka.
+/// The hash of a group without topics, as in Kafka.
 const HASH_OF_NOTHING: i64 = 0;
 
-/// The topics of these names that exist.
+/// Returns the named topics that exist.
 pub(crate) fn existing<'a>(
     image: &'a MetadataImage,
     names: impl IntoIterator<Item = &'a StrBytes>,
@@ -23,7 +23,7 @@ pub(crate) fn existing<'a>(
     names.into_iter().filter_map(|name| image.topics.by_name(name))
 }
 
-/// Another number whenever topics of these names come, go, or have other partitions. The names are in order.
+/// Hashes the IDs, partition counts and optionally the racks of the named topics. `names` must be sorted.
 pub(crate) fn hash<'a>(
     image: &'a MetadataImage,
     names: impl IntoIterator<Item = &'a StrBytes>,
@@ -59,7 +59,7 @@ pub(crate) fn for_assignor<'a>(
     topics.collect()
 }
 
-/// Where the replicas of each partition are.
+/// Returns the racks of each partition's replicas.
 fn racks(image: &MetadataImage, topic: &TopicImage) -> Vec<BTreeSet<StrBytes>> {
     let rack = |broker_id: &i32| {
         let rack = image.brokers.get(*broker_id).and_then(|broker| broker.rack.as_deref());
@@ -69,7 +69,7 @@ fn racks(image: &MetadataImage, topic: &TopicImage) -> Vec<BTreeSet<StrBytes>> {
     partitions.map(|partition| partition.replicas.iter().filter_map(rack).collect()).collect()
 }
 
-/// FNV-1a with 64 bits: the number is kept in records, so no release may count it differently.
+/// 64-bit FNV-1a. The hash is stored in records, so the algorithm must never change.
 struct Fnv(u64);
 
 impl Fnv {

@@ -1,8 +1,7 @@
-//! OffsetCommit: who may commit, and the record of each offset.
+//! OffsetCommit: validates the committer and writes one record per offset.
 //!
-//! With a generation the commit must come from a member of it; without one (-1) it comes from a
-//! consumer that assigns partitions to itself, or from an administrator, and the group must have
-//! no members.
+//! A commit with a generation must come from a member of that generation. A commit without one (-1) comes from a
+//! consumer with manual assignment or an admin client, and the group must be empty.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::coordinator_records::consumer_offsets::OffsetCommitValue;
@@ -25,11 +24,11 @@ use crate::runtime::budget::Size;
 
 /// First version whose clients know GROUP_ID_NOT_FOUND.
 const VERSION_GROUP_ID_NOT_FOUND: i16 = 9;
-/// The same of TxnOffsetCommit, and STALE_MEMBER_EPOCH.
+/// The first TxnOffsetCommit version with GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
 const TXN_VERSION_NEWER_ERRORS: i16 = 6;
 
-/// Checks the committer and keeps its session alive. A group that is not there is fine without a
-/// generation: replaying the offset makes a simple group.
+/// Validates the committer and renews its session. A commit without a generation may name a missing group, because
+/// replaying the offset creates a simple group.
 pub(crate) fn admit(
     ctx: &mut Context<'_>,
     group: Option<&ClassicGroup>,
@@ -56,7 +55,7 @@ pub(crate) fn admit(
         return Err(ErrorCode::IllegalGeneration);
     }
     match group.state {
-        // The member has the generation but not its assignment yet: it has nothing to commit.
+        // The member has no assignment in this generation yet, so it has nothing to commit.
         GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
         GroupState::Stable | GroupState::PreparingRebalance => {
             ctx.renew_session(&group.id, member);
@@ -66,8 +65,8 @@ pub(crate) fn admit(
     }
 }
 
-/// The same within a transaction (KIP-447): a producer that names no member is not asked for one, and
-/// the member may commit while it waits for its assignment, because its transaction cannot wait.
+/// Validates a transactional commit (KIP-447). The member ID is optional, and a member may commit while it waits for
+/// its assignment, because the transaction cannot wait.
 pub(crate) fn admit_transactional(
     group: Option<&ClassicGroup>,
     version: i16,
@@ -90,7 +89,7 @@ pub(crate) fn admit_transactional(
     if generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
 }
 
-/// The error of a transactional commit, in the words that its version has.
+/// Maps an error to one that this TxnOffsetCommit version supports.
 pub(crate) fn in_transaction(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::StaleMemberEpoch if version < TXN_VERSION_NEWER_ERRORS => {
@@ -130,7 +129,7 @@ pub(crate) fn pending_size(request: &Request) -> Size {
     offsets.sum()
 }
 
-/// The answer of an admitted commit; its records go to the outcome.
+/// Writes the records of a validated commit and returns the response.
 ///
 /// `committed` are the group's offsets. If the request exceeds the memory limit, only the partitions that need more memory
 /// fail.
@@ -172,7 +171,7 @@ pub(crate) fn commit(
     Response { topics: topics.collect(), ..Default::default() }
 }
 
-/// The same error for every partition.
+/// Builds a response with the same error for every partition.
 pub fn error_response(request: &Request, error: ErrorCode) -> Response {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| partition_response(p, error));
@@ -181,7 +180,7 @@ pub fn error_response(request: &Request, error: ErrorCode) -> Response {
     Response { topics: topics.collect(), ..Default::default() }
 }
 
-/// As Kafka counts: in UTF-16 units. Whatever the configuration, it has to fit into a record.
+/// Checks the metadata length in UTF-16 units, as Kafka does. It must also fit in a record, regardless of the config.
 fn is_metadata_too_large(config: &GroupConfig, partition: &OffsetCommitRequestPartition) -> bool {
     let Some(metadata) = &partition.committed_metadata else { return false };
     let max = config.offset_metadata_bytes_max;

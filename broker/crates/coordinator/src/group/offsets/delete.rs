@@ -1,4 +1,4 @@
-//! OffsetDelete (KIP-496), and what goes when a group or a topic is deleted.
+//! OffsetDelete (KIP-496), and the removal of offsets when a group or topic is deleted.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::group::kind::Group;
 use crate::group::metrics::GroupEvent;
 use crate::group::record::Record;
 
-/// Offsets of topics that a consumer group does not read any more may go while it runs. Of
-/// other groups with members nobody knows what they need.
+/// Handles OffsetDelete. An active consumer group may delete offsets of unsubscribed topics. Other non-empty groups are
+/// rejected, because their subscriptions are unknown.
 pub(crate) fn delete(
     ctx: &mut Context<'_>,
     group: Option<&Group>,
@@ -62,7 +62,7 @@ fn delete_topic(
     OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
-/// Tombstones for every offset of the group.
+/// Writes tombstones for all offsets of a group.
 pub(crate) fn delete_all(ctx: &mut Context<'_>, offsets: &Offsets, group_id: &StrBytes) {
     let committed = offsets.group(group_id).into_iter().flatten();
     let committed = committed.flat_map(|(topic, partitions)| {
@@ -72,8 +72,8 @@ pub(crate) fn delete_all(ctx: &mut Context<'_>, offsets: &Offsets, group_id: &St
     ctx.out.records.extend(places.into_iter().map(tombstone));
 }
 
-/// Tombstones for the offsets of deleted topics, in all groups. Where a topic that was made again under
-/// the name has one already, that stays, and covers the old one.
+/// Writes tombstones for the offsets of deleted topics in all groups. A key that already has an offset for a recreated
+/// topic is kept, because that offset supersedes the old one.
 pub(crate) fn delete_of_topics(ctx: &mut Context<'_>, offsets: &Offsets, topics: &[DeletedTopic]) {
     for topic in topics {
         let committed = offsets.groups().flat_map(|(group_id, by_topic)| {

@@ -1,9 +1,8 @@
-//! Expiry of offsets (`offsets.retention.minutes`, KIP-211).
+//! Offset expiration (`offsets.retention.minutes`, KIP-211).
 //!
-//! The retention runs from when the group became empty; for a group that never had members (a
-//! simple one), and for topics that a stable consumer group does not read any more, from the
-//! commit. An expiry that an old client asked for counts instead. Everything else is kept, and so is what
-//! an open transaction may replace.
+//! Retention starts when the group becomes empty. For simple groups, and for topics that a stable consumer group no
+//! longer subscribes to, it starts at the commit. An explicit expiry from an old client takes precedence. All other
+//! offsets are kept, as are those with a pending transactional commit.
 
 use super::{CommittedOffset, NO_EXPIRY, Offsets};
 use crate::group::context::Context;
@@ -11,8 +10,7 @@ use crate::group::kind::Group;
 use crate::group::metrics::GroupEvent;
 use crate::group::record::Record;
 
-/// Writes tombstones for what has expired; true if the group has no offset left after that, not even in
-/// an open transaction.
+/// Writes tombstones for expired offsets. Returns `true` if the group has no committed or pending offsets left.
 pub(crate) fn expire(ctx: &mut Context<'_>, group: &Group, offsets: &Offsets) -> bool {
     let nothing_pending = offsets.pending_of(group.id()).next().is_none();
     let Some(by_topic) = offsets.group(group.id()) else { return nothing_pending };
@@ -23,7 +21,7 @@ pub(crate) fn expire(ctx: &mut Context<'_>, group: &Group, offsets: &Offsets) ->
     for (topic, partitions) in by_topic {
         let is_read = group.is_subscribed_to(topic);
         for (index, offset) in partitions {
-            // The tombstone would take the offset of an open transaction with it.
+            // A tombstone would also delete the pending offset.
             let is_pending = || {
                 !nothing_pending && offsets.is_pending(&(group.id().clone(), topic.clone(), *index))
             };

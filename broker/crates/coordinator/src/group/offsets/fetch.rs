@@ -1,7 +1,7 @@
-//! OffsetFetch: the committed offsets of one group, all of them or those asked for.
+//! OffsetFetch: returns all or selected committed offsets of one group.
 //!
-//! A group or partition without one is no error: its offset is -1. Who wants stable offsets is not told
-//! one that an open transaction may replace.
+//! A missing group or offset gives offset -1 and no error. With `require_stable`, a partition with a pending
+//! transactional offset gets `UNSTABLE_OFFSET_COMMIT`.
 
 use protocol_codec::messages::offset_fetch::{
     OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,

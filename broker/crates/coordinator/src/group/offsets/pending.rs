@@ -1,4 +1,4 @@
-//! Offsets of transactions that are open: they count when theirs is committed.
+//! The offsets of open transactions, which take effect when the transaction commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::CommittedOffset;
 /// Group, topic and partition.
 pub(crate) type Place = (StrBytes, StrBytes, i32);
 
-/// Invariant: both sides know the same, and neither keeps what is empty.
+/// Pending offsets, indexed by key and by producer. The indexes are consistent and have no empty entries.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct PendingOffsets {
     by_place: BTreeMap<Place, BTreeMap<i64, CommittedOffset>>,
@@ -24,7 +24,7 @@ struct Open {
 }
 
 impl PendingOffsets {
-    /// A producer commits in its transaction. Of its own commits the last one counts. Returns the one that it replaces.
+    /// Adds an offset to a producer's transaction and returns the one that it replaces.
     pub(super) fn put(
         &mut self,
         (producer_id, producer_epoch): (i64, i16),
@@ -37,7 +37,7 @@ impl PendingOffsets {
         self.by_place.entry(place).or_default().insert(producer_id, offset)
     }
 
-    /// Nobody's transaction brings back what is deleted here.
+    /// Removes all pending offsets for `key`, so that no transaction restores a deleted offset.
     pub(super) fn remove(&mut self, place: &Place) {
         for producer_id in self.by_place.remove(place).into_iter().flatten().map(|(id, _)| id) {
             if let Some(open) = self.by_producer.get_mut(&producer_id) {
@@ -49,12 +49,12 @@ impl PendingOffsets {
         }
     }
 
-    /// Whether a producer has a transaction open. Another epoch may be anybody's.
+    /// Returns whether the producer has an open transaction with this epoch. Any other epoch is unverified.
     pub(super) fn is_open(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.by_producer.get(&producer_id).is_some_and(|open| open.producer_epoch == producer_epoch)
     }
 
-    /// What a producer has committed in its transaction, which has ended.
+    /// Removes and returns the offsets of a producer's transaction.
     pub(super) fn end(&mut self, producer_id: i64) -> Vec<(Place, CommittedOffset)> {
         let places = self.by_producer.remove(&producer_id).unwrap_or_default().places;
         let take = |place: Place| {
@@ -68,7 +68,7 @@ impl PendingOffsets {
         places.into_iter().filter_map(take).collect()
     }
 
-    /// The offsets that open transactions have for a place.
+    /// Returns the pending offsets for `key`.
     pub(super) fn at(&self, place: &Place) -> impl Iterator<Item = &CommittedOffset> {
         self.by_place.get(place).into_iter().flat_map(BTreeMap::values)
     }
@@ -77,7 +77,7 @@ impl PendingOffsets {
         self.by_place.get(place)?.first_key_value().map(|(producer_id, _)| *producer_id)
     }
 
-    /// Where open transactions have offsets of a group.
+    /// Returns the keys of a group's pending offsets.
     pub(super) fn of_group<'p>(&'p self, group_id: &'p str) -> impl Iterator<Item = &'p Place> {
         let first = (StrBytes::from(group_id), StrBytes::default(), i32::MIN);
         let places = self.by_place.range(first..).map(|(place, _)| place);

@@ -1,37 +1,36 @@
-//! The epochs of producers whose commits and markers are on their way to the log.
+//! The epochs of producers whose commits and markers are queued for the log.
 //!
-//! A write that the log refuses ends the shard, and with it all groups of the partition. So a producer that
-//! was fenced is refused before: for what is in the log by whoever hands the event over, for what is still
-//! queued here.
+//! A write that the log rejects closes the shard and all its groups, so fenced producers must be rejected earlier. The
+//! submitter of an event checks against the log, and this module checks against the queued writes.
 
 use std::collections::HashMap;
 
 use protocol_codec::ErrorCode;
 use storage::{EndTransaction, MarkerAttempt};
 
-/// Producers that are remembered at least: more than have something queued.
+/// The minimum number of cached producers, which exceeds the number that can have queued writes.
 const REMEMBERED: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
 struct Epochs {
     producer: i16,
-    /// Of the coordinator that wrote its last marker.
+    /// The epoch of the coordinator that wrote the producer's last marker.
     coordinator: i32,
     /// The last attempt of that coordinator, see [`storage::MarkerFence`].
     attempt: Option<MarkerAttempt>,
-    /// It has committed since its last marker.
+    /// Whether the producer has committed offsets since its last marker.
     is_open: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
     recent: HashMap<i64, Epochs>,
-    /// Those before them, until `recent` is full.
+    /// The previous generation of the cache, which is dropped when `recent` fills up.
     older: HashMap<i64, Epochs>,
 }
 
 impl Producers {
-    /// A producer commits offsets in its transaction.
+    /// Validates and records a transactional offset commit.
     pub(crate) fn admit_commit(
         &mut self,
         producer_id: i64,
@@ -44,12 +43,12 @@ impl Producers {
         self.admit(producer_id, epochs)
     }
 
-    /// Its coordinator ends the transaction.
+    /// Validates and records a transaction marker.
     pub(crate) fn admit_end(&mut self, end: &EndTransaction) -> Result<(), ErrorCode> {
         let (producer, coordinator) = (end.producer_epoch, end.marker.coordinator_epoch);
         let known = self.known(end.producer_id);
-        // Each transaction has its own epoch there (KIP-890): a marker that comes a second time, late, is
-        // not for the next one.
+        // With KIP-890 each transaction has its own epoch, so a late duplicate marker must not end the next
+        // transaction.
         let is_late = end.version.has_epoch_per_transaction()
             && producer < i16::MAX
             && known.is_some_and(|known| known.is_open && known.producer == producer);

@@ -1,4 +1,4 @@
-//! What is set for streams groups.
+//! The effective configs of streams groups.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use protocol_codec::StrBytes;
 use super::{own, own_text};
 use crate::group::context::Context;
 
-/// What members are told of tasks that warm up, of which there are none: Kafka's defaults.
+/// Kafka's defaults for warm-up tasks. Members receive them, although the assignor creates no such tasks.
 pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 pub(in crate::group) const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
@@ -18,14 +18,14 @@ const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
 const SESSION_TIMEOUT: &str = "streams.session.timeout.ms";
 const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
 
-/// As Kafka names it among the settings for which it has made an assignment.
+/// The keys that Kafka uses for the configs of the last assignment.
 const ASSIGNED_STANDBY_REPLICAS: &str = "num.standby.replicas";
 const ASSIGNED_RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
 pub(in crate::group) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.streams;
     let own = own(ctx, group_id, SESSION_TIMEOUT);
-    // The broker's bounds may have moved since it was set.
+    // The broker's bounds may have changed since the group config was set.
     own.map_or(config.session_timeout_ms, |ms| {
         ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
     })
@@ -58,7 +58,7 @@ pub(in crate::group) fn rack_aware_tags(ctx: &Context<'_>, group_id: &StrBytes) 
         .map_or_else(|| ctx.config.streams.rack_aware_tags.clone(), |tags| split_list(&tags))
 }
 
-/// What the assignment of a group rests on.
+/// Returns the configs that the group's assignment depends on.
 pub(in crate::group) fn for_assignor(
     ctx: &Context<'_>,
     group_id: &StrBytes,

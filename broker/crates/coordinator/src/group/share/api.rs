@@ -1,4 +1,4 @@
-//! What the handlers call for share groups.
+//! Entry points for the request handlers of share groups.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,7 @@ use crate::runtime::owned::owned_str;
 use crate::runtime::parked;
 
 impl GroupCoordinator {
+    /// Handles ShareGroupHeartbeat.
     pub async fn share_group_heartbeat(&self, client: Client, request: Request) -> Response {
         if let Err(refused) = check(&request) {
             return refusal(&refused);
@@ -38,8 +39,10 @@ impl GroupCoordinator {
         self.describe_each(group_ids, Event::DescribeShares, described).await
     }
 
-    /// The next epoch of a share group, and in which partitions it has begun. For who is to change that, only while
-    /// the group has no members.
+    /// Returns a share group's next epoch and its share partitions.
+    ///
+    /// # Errors
+    /// The share group or its coordinator is unavailable, or `is_change` is set and the group has members.
     pub async fn share_states(
         &self,
         group_id: &StrBytes,
@@ -50,7 +53,10 @@ impl GroupCoordinator {
         states(parked(self.ask(group_id, event)).await)
     }
 
-    /// A share group has no state any more in these topics.
+    /// Records the deletion of a share group's state for `topics`.
+    ///
+    /// # Errors
+    /// The share group does not exist, or its coordinator is unavailable.
     pub async fn forget_shares(
         &self,
         group_id: &StrBytes,
@@ -62,7 +68,10 @@ impl GroupCoordinator {
         states(parked(self.submit(group_id, event)).await)
     }
 
-    /// An operator is about to let a share group begin somewhere else. Gives the epoch in which he may.
+    /// Bumps a share group's epoch before an offset reset and returns the new epoch.
+    ///
+    /// # Errors
+    /// The group is invalid, not empty or over the memory limit, or its coordinator is unavailable.
     pub async fn raise_share_epoch(
         &self,
         group_id: &StrBytes,
@@ -74,7 +83,10 @@ impl GroupCoordinator {
         raised.map(|(epoch, _)| epoch)
     }
 
-    /// An operator has let a share group begin in these partitions.
+    /// Marks partitions as initialized after an offset reset.
+    ///
+    /// # Errors
+    /// The ID is not that of a share group, or its coordinator is unavailable.
     pub async fn begin_shares(
         &self,
         group_id: &StrBytes,

@@ -1,4 +1,4 @@
-//! On what the assignment of a share group rests, and what its members are answered.
+//! Assignor input and heartbeat responses for share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::group::order::Question;
 use crate::group::settings;
 use crate::runtime::Token;
 
-/// Who gets what may be another question from now on.
+/// Bumps the group epoch, which triggers a new target assignment.
 pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     let hash = group.hash_of(ctx.image);
     let record = record::epoch(&group.id, group.epochs.next(), hash);
@@ -33,7 +33,7 @@ pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     }
 }
 
-/// Looks whether what the group reads has changed, and whether a question is open that nobody works on.
+/// Bumps the epoch if the subscribed topics changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
         info!("[GroupId {}] The share group's subscribed topics changed", group.id);
@@ -42,7 +42,7 @@ pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     ask(ctx, group);
 }
 
-/// Who is to get which partitions.
+/// Returns the task that runs the assignor.
 pub(super) fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
     let mut shared: BTreeMap<&BTreeSet<StrBytes>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
     let members = group.members.iter().map(|(member_id, member)| {
@@ -56,7 +56,7 @@ pub(super) fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
     let members = members.collect();
     let mut topics = topics::for_assignor(ctx.image, group.topics(), false);
     for (topic_id, topic) in &mut topics {
-        // A partition in which the group could not begin yet.
+        // Withhold the partitions whose share state is not initialized yet.
         let begun = group.own.states.begun.get(topic_id);
         let is_begun =
             |partition: &i32| begun.is_some_and(|one| one.partitions.contains(partition));
@@ -65,7 +65,7 @@ pub(super) fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
     Question::Partitions(Assignor::Simple, Box::new(assignor::Group { members, topics }))
 }
 
-/// Tells a member where it is.
+/// Responds to a member with its epoch and assignment.
 pub(super) fn answer(
     ctx: &mut Context<'_>,
     group: &ShareGroup,
@@ -93,7 +93,7 @@ fn told(assigned: &Held<Uuid>) -> Assignment {
     Assignment { topic_partitions: topics.collect() }
 }
 
-/// Answers a heartbeat with an error.
+/// Fails a heartbeat.
 pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
     ctx.out.reply(token, Answer::ShareHeartbeat(refusal(refused)));
 }

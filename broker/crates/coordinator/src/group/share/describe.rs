@@ -1,5 +1,4 @@
-//! What administrators see of a share group: by ShareGroupDescribe, and by DescribeGroups, which is all that older tools
-//! know.
+//! ShareGroupDescribe for share groups, and DescribeGroups for older tools.
 
 use broker_config::groups::Assignor;
 use controller::MetadataImage;
@@ -38,7 +37,7 @@ impl ShareGroup {
         }
     }
 
-    /// In the words of the classic protocol. Several members may have the same partition.
+    /// Describes the group in the DescribeGroups format. Several members may have the same partition.
     pub(crate) fn describe_as_classic(
         &self,
         image: &MetadataImage,
@@ -65,7 +64,7 @@ impl ShareGroup {
     }
 }
 
-/// Partitions of the topics that are there, with their names.
+/// Resolves topic names, skipping deleted topics.
 fn assignment(partitions: &Partitions, image: &MetadataImage) -> Assignment {
     let topics = partitions.iter().filter_map(|(topic_id, partitions)| {
         let topic_name = StrBytes::from(&*image.topics.by_id(topic_id)?.name);

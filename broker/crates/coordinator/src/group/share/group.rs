@@ -1,5 +1,4 @@
-//! What only share groups have: the partitions in which the share coordinator knows of them. Members may have the same
-//! ones, so nobody has to give anything up before another gets it.
+//! State specific to share groups: the partitions that have state at the share coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,12 +15,12 @@ pub(crate) type Waiting = group::Waiting<Share>;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Share {
-    /// Of what is subscribed to, when the group's epoch rose last; see [`topics::hash`].
+    /// The [`topics::hash`] of the subscribed topics at the last epoch bump.
     pub(crate) metadata_hash: i64,
     pub(crate) states: States,
 }
 
-/// What a member says of itself.
+/// The metadata of a share group member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Said {
     pub(crate) rack_id: Option<StrBytes>,
@@ -30,20 +29,20 @@ pub(crate) struct Said {
     pub(crate) topics: Arc<BTreeSet<StrBytes>>,
 }
 
-/// Partitions of a topic, with its name.
+/// A topic's name and some of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Named {
     pub name: StrBytes,
     pub partitions: BTreeSet<i32>,
 }
 
-/// In which partitions the share coordinator knows of the group.
+/// The partitions for which the share coordinator has state (Kafka's `ShareGroupStatePartitionMetadata`).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct States {
-    /// It is being told.
+    /// Partitions whose initialization is not confirmed yet.
     pub beginning: BTreeMap<Uuid, Named>,
     pub begun: BTreeMap<Uuid, Named>,
-    /// It is to forget these.
+    /// Topics whose state is being deleted.
     pub ending: BTreeMap<Uuid, StrBytes>,
 }
 
@@ -54,31 +53,30 @@ impl States {
         topics.map(|topic| &topic.partitions).any(|partitions| partitions.contains(&partition))
     }
 
-    /// All topics of which share coordinators may know.
+    /// Returns all topics that may have state at a share coordinator.
     pub fn topics(&self) -> BTreeSet<Uuid> {
         self.begun.keys().chain(self.beginning.keys()).chain(self.ending.keys()).copied().collect()
     }
 }
 
-/// What no record holds.
+/// Transient state, which is not stored in records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Live {
-    /// The group epoch in which the share coordinator was told last. Where it did not answer, the group goes on without
-    /// those partitions.
+    /// The group epoch of the last initialization attempt. The group continues without the partitions that failed.
     pub(super) told: Option<i32>,
     /// Whether some partitions were left out then because they exceeded the memory limit.
     pub(super) is_over_limit: bool,
 }
 
-/// What a heartbeat wants to know.
+/// The details of a pending heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Asks {
-    /// The member may not know what it has.
+    /// The member may not know its assignment, so the response must include it.
     pub(super) wants_assignment: bool,
 }
 
 impl ShareGroup {
-    /// What all members together read.
+    /// Returns the topics that any member subscribes to.
     pub(crate) fn topics(&self) -> BTreeSet<&StrBytes> {
         self.members.values().flat_map(|member| member.said.topics.iter()).collect()
     }
@@ -87,7 +85,7 @@ impl ShareGroup {
         self.members.values().any(|member| member.said.topics.contains(topic))
     }
 
-    /// What of the metadata the group depends on, as one number.
+    /// Hashes the topic metadata that the assignment depends on.
     pub(super) fn hash_of(&self, image: &MetadataImage) -> i64 {
         topics::hash(image, self.topics(), false)
     }

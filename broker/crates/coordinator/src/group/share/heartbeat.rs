@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat: a member joins, stays or leaves, and hears which partitions it has.
+//! ShareGroupHeartbeat: joins, renews or ends a membership and returns the member's assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 
-/// A heartbeat, with who sent it.
+/// A heartbeat request and its sender.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Beat {
     pub request: Request,
@@ -30,7 +30,7 @@ pub struct Beat {
 }
 
 impl Beat {
-    /// These members have no instance ids, so nobody asks by which connection they speak.
+    /// Share group members have no instance ID, and their connections are not tracked.
     fn sender(&self) -> Sender<'_, Share> {
         Sender {
             member_id: &self.request.member_id,
@@ -42,7 +42,7 @@ impl Beat {
     }
 }
 
-/// Refuses what no group could take, in Kafka's order and words.
+/// Validates a request, with the same order of checks and the same messages as Kafka.
 pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     let topics = request.subscribed_topic_names.as_ref();
     let refused = if request.member_id.trim().is_empty() {
@@ -89,7 +89,7 @@ pub(crate) fn heartbeat(
     let is_incomplete = group.live.own.is_over_limit
         || group.own.states.beginning.values().any(|topic| group.is_subscribed_to(&topic.name));
     if is_incomplete && !group.epochs.lacks_assignment() {
-        // A share coordinator may be back, or memory may be free again.
+        // A share coordinator may be reachable again, or memory may have been freed.
         raise_epoch(ctx, group);
     }
     let session_timeout_ms = Share::session_timeout_ms(ctx, &group.id);
@@ -99,7 +99,7 @@ pub(crate) fn heartbeat(
     let waiting = Waiting {
         token,
         epoch: group.epochs.group,
-        // It may go on with what others get too: there is nothing to wait for.
+        // Partitions are shared, so no revocation has to be acknowledged.
         owned: Some(Partitions::new()),
         asks: Asks { wants_assignment },
     };
@@ -107,7 +107,7 @@ pub(crate) fn heartbeat(
     Ok(())
 }
 
-/// What the member says of itself after this heartbeat; what it leaves out has not changed.
+/// Returns the member's metadata after this heartbeat. Null fields keep their previous value.
 fn updated(before: Option<&Said>, beat: &Beat) -> Said {
     let request = &beat.request;
     let mut said = before.cloned().unwrap_or_default();
@@ -125,7 +125,7 @@ fn updated(before: Option<&Said>, beat: &Beat) -> Said {
     said
 }
 
-/// A heartbeat that says that its member goes.
+/// Handles a heartbeat with the leave epoch.
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ShareGroup,
@@ -136,7 +136,7 @@ pub(crate) fn leave(
     Ok(Response { member_id, member_epoch: LEAVES, ..Response::default() })
 }
 
-/// The answer to a heartbeat that is refused.
+/// Builds an error response.
 pub(super) fn refusal(refused: &Refusal) -> Response {
     Response {
         error_code: refused.code.into(),

@@ -1,4 +1,4 @@
-//! KIP-932 as one of the newer protocols.
+//! The [`Protocol`] implementation of share groups (KIP-932).
 
 use broker_config::groups::AssignmentInterval;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
@@ -33,7 +33,7 @@ impl Protocol for Share {
         settings::share_session_timeout_ms(ctx, group_id)
     }
 
-    /// Nobody is ever told to give anything up.
+    /// Share group members never have to revoke partitions.
     fn rebalance_timeout_ms(_: &Said) -> i32 {
         0
     }
@@ -54,7 +54,7 @@ impl Protocol for Share {
         true
     }
 
-    /// These groups commit no offsets.
+    /// Share groups commit no offsets.
     fn reads_since(
         _: &ShareGroup,
         _: &Member,
@@ -68,7 +68,7 @@ impl Protocol for Share {
         assigning::raise_epoch(ctx, group);
     }
 
-    /// The share coordinator is told first where the group is about to begin: once for each of the group's epochs.
+    /// Initializes new partitions at the share coordinator, at most once per group epoch.
     fn question_before(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Question> {
         let epoch = Some(group.epochs.group);
         let has_to_begin = group.epochs.lacks_assignment() && !group.members.is_empty();
@@ -112,7 +112,7 @@ impl Protocol for Share {
         assigning::refuse(ctx, waiting.token, refusal);
     }
 
-    /// To Kafka and its tools a share group with members is always this.
+    /// Kafka always reports a non-empty share group as `Stable`.
     fn state(_: &ShareGroup) -> State {
         State::Stable
     }

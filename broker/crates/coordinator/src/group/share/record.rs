@@ -83,7 +83,7 @@ impl Records for Share {
     }
 }
 
-/// The group's epoch, with what it rests on.
+/// Builds the group metadata record with the group epoch and the metadata hash.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> Record {
     let key = ShareGroupMetadataKey { group_id: group.clone() };
     let value = ShareGroupMetadataValue { epoch, metadata_hash };
@@ -119,7 +119,7 @@ fn states_key(group: &StrBytes) -> Key {
     Key::ShareGroupStatePartitionMetadata(key)
 }
 
-/// Where the share coordinator knows of the group.
+/// Builds the record of the partitions that have state at the share coordinator.
 pub(super) fn states(group: &StrBytes, states: &States) -> Record {
     let infos = |topics: &BTreeMap<Uuid, Named>| {
         let infos = topics.iter().map(|(topic_id, named)| TopicPartitionsInfo {
@@ -141,7 +141,7 @@ pub(super) fn states(group: &StrBytes, states: &States) -> Record {
     record(states_key(group), Some(Value::ShareGroupStatePartitionMetadata(value)))
 }
 
-/// What removes a group.
+/// Returns the tombstones that delete a group.
 pub(crate) fn tombstones(group: &ShareGroup) -> Vec<Record> {
     let id = &group.id;
     let members = group.members.keys().flat_map(|member| Share::member_tombstones(id, member));

@@ -1,4 +1,4 @@
-//! What the records of a share group say.
+//! Replays the records of a share group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::group::modern::progress::{Held, Progress};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 
-/// The group that a record of a share group belongs to; `None` if it is of another kind.
+/// Returns the group ID of a share group record, or `None` for other records.
 pub(super) fn group_of(key: &Key) -> Option<&StrBytes> {
     match key {
         Key::ShareGroupMetadata(key) => Some(&key.group_id),
@@ -71,14 +71,14 @@ impl ShareGroup {
                 };
                 self.set_progress(&key.member_id, progress);
             }
-            // Tombstones of the group, which goes with them.
+            // The state machine handles the group's own tombstones by removing it.
             _ => {}
         }
     }
 
     fn said_of(&self, value: &ShareGroupMemberMetadataValue) -> Said {
         let topics: BTreeSet<_> = value.subscribed_topic_names.iter().map(owned_str).collect();
-        // Most groups have one subscription, which is held once.
+        // Share the topic set with another member if it is equal, as it is in most groups.
         let known = self.members.values().next().map(|member| &member.said.topics);
         let known = known.filter(|known| ***known == topics).cloned();
         Said {

@@ -1,8 +1,8 @@
-//! The share coordinator hears of a group's partitions before any member does: a leader that knows nothing of a
-//! group serves nobody.
+//! Tracks the initialization and deletion of a share group's partitions.
 //!
-//! In a partition that is there when the group begins with its topic, it begins where its settings say; in one that
-//! is added later at its first record, or what was written before a member noticed would be lost.
+//! A partition is initialized at the share coordinator before it is assigned, because a leader cannot serve a group
+//! without state. The partitions of a newly subscribed topic start at `share.auto.offset.reset`. Partitions that are
+//! added later start at offset 0, or records written before the assignment would be skipped.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ use crate::group::size;
 use crate::share::coordinator::event::Question;
 use crate::share::state::NO_OFFSET;
 
-/// What the share coordinators of partitions are to be told.
+/// The requests to send to the share coordinators, by topic ID and partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Errand {
     pub partitions: Vec<(Uuid, i32, Question)>,
 }
 
-/// A partition in which a group has begun.
+/// A partition that an offset reset has initialized.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Begun {
     pub topic_id: Uuid,
@@ -30,7 +30,7 @@ pub struct Begun {
     pub partition: i32,
 }
 
-/// Whether the share coordinators have deleted what they knew of a group in a topic.
+/// Whether the share coordinators have finished deleting a group's state for a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deletion {
     Pending,
@@ -63,7 +63,7 @@ impl From<StatesError> for ErrorCode {
     }
 }
 
-/// Partitions that the members read, and in which the group has yet to begin. Writes them down.
+/// Marks the uninitialized subscribed partitions as initializing and returns their requests.
 pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Errand> {
     let mut states = group.own.states.clone();
     states.begun.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
@@ -97,7 +97,7 @@ pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Err
     (!partitions.is_empty()).then_some(Errand { partitions })
 }
 
-/// The share coordinator knows of these.
+/// Marks partitions as initialized after their share coordinators have confirmed it.
 pub(super) fn begun(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[(Uuid, i32)]) {
     let mut states = group.own.states.clone();
     for (topic_id, partition) in places {
@@ -109,7 +109,7 @@ pub(super) fn begun(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[(Uu
             begun.partitions.insert(*partition);
         }
     }
-    // A topic begins as a whole: what is left out would count as added later, and be read from its first record.
+    // Initialize a topic as a whole. A missing partition would count as added later and start at offset 0.
     for (topic_id, all) in &group.own.states.beginning {
         let is_part =
             states.beginning.get(topic_id).is_some_and(|left| !left.partitions.is_empty());
@@ -141,7 +141,7 @@ pub(in crate::group) fn prepare(
     write(ctx, group, states);
 }
 
-/// An operator has let the group begin in these.
+/// Marks partitions as initialized after an offset reset.
 pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[Begun]) {
     let mut states = group.own.states.clone();
     for Begun { topic_id, name, partition } in places {
@@ -157,7 +157,7 @@ pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, place
     write(ctx, group, states);
 }
 
-/// The group has nothing to do any more with topics: members that come from now on begin anew.
+/// Marks topics as deleting, or removes them once deleted. New members initialize them again.
 pub(in crate::group) fn forget(
     ctx: &mut Context<'_>,
     group: &mut ShareGroup,

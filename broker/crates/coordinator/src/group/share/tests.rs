@@ -1,4 +1,4 @@
-//! Share groups in the machine: joining, sharing, falling silent, and a coordinator that is loaded again.
+//! Tests of share groups in the state machine: joining, assignment, session expiration and reloads.
 
 use std::sync::Arc;
 
@@ -20,16 +20,16 @@ use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord;
 use crate::share::coordinator::event::Question as Asked;
 
-/// A coordinator whose orders are done at once, with the log that it has written.
+/// A state machine and its log. Background tasks run synchronously.
 struct Coordinator {
     machine: Machine,
     now_ms: i64,
     image: Arc<MetadataImage>,
     log: Vec<Record>,
     answers: Vec<Response>,
-    /// What the coordinators of partitions were told.
+    /// The requests that the share coordinators received.
     told: Vec<Asked>,
-    /// Those of this partition and the next ones do not answer.
+    /// The share coordinators of this and all higher partitions are unreachable.
     away_from: i32,
 }
 
@@ -113,7 +113,7 @@ impl Coordinator {
         self.answers.pop().expect("every heartbeat has a response after its tasks finish")
     }
 
-    /// The coordinator that another broker loads from the log's bytes.
+    /// Replaces the state machine with one that is loaded from the encoded log.
     fn reload(&mut self) {
         let config = GroupConfig {
             share: ShareMembersConfig { max_size: 2, ..ShareMembersConfig::default() },
@@ -135,7 +135,7 @@ fn partition(partition_id: i32) -> MetadataRecord {
     MetadataRecord::Partition { topic_id: Uuid::ONE, partition_id, registration }
 }
 
-/// The member's partitions, if the answer says them.
+/// Returns the assigned partitions, if the response has an assignment.
 fn partitions(answer: &Response) -> Option<Vec<i32>> {
     assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     let topics = &answer.assignment.as_ref()?.topic_partitions;
@@ -156,7 +156,7 @@ fn a_member_has_its_partitions_with_its_first_answer() {
     let after = coordinator.beat("a", first.member_epoch);
     let (of_a, of_b) = (partitions(&after).unwrap(), partitions(&second).unwrap());
     assert_eq!((of_a.len(), of_b.len()), (1, 1), "two members and two partitions");
-    // The answer was lost: it is given again.
+    // A lost response is resent.
     assert_eq!(partitions(&coordinator.beat("a", first.member_epoch)), Some(of_a));
     assert_eq!(coordinator.beat("a", 99).error_code, ErrorCode::FencedMemberEpoch.code());
     assert_eq!(coordinator.beat("c", 0).error_code, ErrorCode::GroupMaxSizeReached.code());
@@ -175,7 +175,7 @@ fn members_go_on_without_the_partitions_of_a_share_coordinator_that_is_away() {
     coordinator.away_from = 0;
     let first = coordinator.beat("a", 0);
     assert_eq!(partitions(&first), Some(Vec::new()));
-    // Whoever coordinates the group next knows what is missing.
+    // The next coordinator knows which partitions are still uninitialized.
     coordinator.reload();
     let second = coordinator.beat("a", first.member_epoch);
     assert_eq!(partitions(&second), None, "nothing is new");
@@ -183,7 +183,7 @@ fn members_go_on_without_the_partitions_of_a_share_coordinator_that_is_away() {
     assert_eq!(partitions(&coordinator.beat("a", second.member_epoch)), Some(vec![0, 1]));
 }
 
-/// Otherwise the second would count as added later, and be read from its first record.
+/// Otherwise the second partition would count as added later and start at offset 0.
 #[test]
 fn a_topic_begins_as_a_whole() {
     let mut coordinator = Coordinator::new(2);
@@ -268,7 +268,7 @@ fn members_are_heard_of_as_configured() {
         name: name.into(),
         value: Some(value.into()),
     };
-    // The broker's bounds hold: an interval of 15 seconds at most, and a session of 45 at least.
+    // The broker's bounds apply: an interval of at most 15 seconds and a session of at least 45.
     coordinator.change(&[
         set("share.heartbeat.interval.ms", "20000"),
         set("share.session.timeout.ms", "50000"),

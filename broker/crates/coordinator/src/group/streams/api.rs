@@ -1,4 +1,4 @@
-//! What the handlers call for streams groups.
+//! Entry points for the request handlers of streams groups.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_describe::DescribedGroup;
@@ -11,6 +11,7 @@ use crate::group::event::{Answer, Client, Event, StreamsAnswer};
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {
+    /// Handles StreamsGroupHeartbeat.
     pub async fn streams_group_heartbeat(
         &self,
         client: Client,

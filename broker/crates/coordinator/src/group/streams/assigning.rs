@@ -1,4 +1,4 @@
-//! On what the assignment of a streams group rests, and what its members are answered.
+//! Assignor input and heartbeat responses for streams groups.
 
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskIds};
@@ -21,7 +21,7 @@ use crate::group::settings::streams as settings;
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
 
-/// The numbers of a heartbeat's status.
+/// The status codes of a heartbeat response.
 const STALE_TOPOLOGY: i8 = 0;
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
@@ -42,7 +42,7 @@ pub(super) fn is_in_initial_delay(ctx: &Context<'_>, group: &StreamsGroup) -> bo
     ctx.timers.is_set(&TimerKey::InitialRebalance { group: group.id.clone() })
 }
 
-/// Raises the group's epoch if `is_other`, or if something has changed on which the assignment rests.
+/// Bumps the group epoch if `force` is set or the topics or configs have changed.
 pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, is_other: bool) {
     let configs = settings::for_assignor(ctx, &group.id);
     let basis = group.look(ctx.image, configs);
@@ -55,7 +55,7 @@ pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, is_ot
     }
 }
 
-/// Looks whether topics or settings have changed, and whether a question is open that nobody works on.
+/// Bumps the epoch if topics or configs changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut StreamsGroup) {
     if !group.members.is_empty() {
         raise_epoch(ctx, group, false);
@@ -63,7 +63,7 @@ pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut StreamsGroup) {
     ask(ctx, group);
 }
 
-/// Who is to run what.
+/// Returns the task that runs the assignor.
 pub(super) fn question(ctx: &Context<'_>, group: &StreamsGroup) -> Question {
     let members = group.members.iter().map(|(member_id, member)| {
         let process_id = member.said.process_id.clone();
@@ -71,13 +71,13 @@ pub(super) fn question(ctx: &Context<'_>, group: &StreamsGroup) -> Question {
     });
     Question::Tasks(Box::new(assignor::Group {
         members: members.collect(),
-        // As long as topics are missing nobody has anything to do.
+        // No tasks are assigned while topics are missing.
         parts: group.ready().map(|configured| configured.parts.clone()).unwrap_or_default(),
         standby_replicas: settings::standby_replicas(ctx, &group.id),
     }))
 }
 
-/// Tells a member where it is, and what keeps it from running.
+/// Responds to a member with its epoch, tasks and status.
 pub(super) fn answer(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
@@ -125,7 +125,7 @@ fn tasks(assigned: &Held<TaskKey>, role: Role) -> Vec<TaskIds> {
     tasks.collect()
 }
 
-/// What keeps the group, or this member, from running.
+/// Returns the conditions that prevent the group or this member from running.
 fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &Said) -> Vec<Status> {
     let topology_epoch = member.topology_epoch;
     let mut status = Vec::new();
@@ -176,7 +176,7 @@ fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &Said) -> Vec<Status>
     status
 }
 
-/// Returns the setting that delays the group's next assignment, if any.
+/// Returns the config that delays the group's next assignment, if any.
 fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> {
     if is_in_initial_delay(ctx, group) {
         return Some("initial rebalance delay");
@@ -185,7 +185,7 @@ fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> 
     (is_waiting && group.epochs.lacks_assignment()).then_some("assignment interval")
 }
 
-/// Answers a heartbeat with an error.
+/// Fails a heartbeat.
 pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
     ctx.out.reply(token, Answer::StreamsHeartbeat(Box::new(refusal(refused))));
 }

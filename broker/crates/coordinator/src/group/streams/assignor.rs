@@ -1,33 +1,34 @@
-//! `sticky`, the assignor of streams groups: which member runs which tasks.
+//! The `sticky` task assignor of streams groups.
 //!
-//! Every task runs at one member, and is kept up to date at as many others as the group has standby
-//! replicas, each in another process. Tasks with state are spread evenly by themselves, and so are all
-//! tasks together. A task stays where it runs as far as that allows; else it goes where its state is.
+//! Each task is active on one member, and a stateful task has its standbys in other processes. Stateful tasks are
+//! balanced on their own, and so are all tasks together. A task stays on its member if the balance allows, and
+//! otherwise prefers a member that has its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol_codec::StrBytes;
 
-/// What a member does with a task.
+/// The role in which a member runs a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     Active,
     Standby,
-    /// Of no assignment made here: Kafka 4.4 keeps these to itself. Its records may have them.
+    /// Never assigned here and internal to Kafka 4.4, but Kafka's records may contain it.
     Warmup,
 }
 
-/// Numbers of tasks by role and subtopology.
+/// Task partition numbers by role and subtopology.
 pub type Tasks = BTreeMap<(Role, StrBytes), BTreeSet<i32>>;
 
-/// A subtopology, as far as it concerns who gets what.
+/// A subtopology as the assignor sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Part {
     pub task_count: i32,
     pub is_stateful: bool,
 }
 
+/// The input of the assignor.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Group {
     pub members: BTreeMap<StrBytes, Member>,
@@ -35,18 +36,21 @@ pub struct Group {
     pub standby_replicas: usize,
 }
 
+/// A member as the assignor sees it.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Member {
-    /// Members of one process share its disk.
+    /// Members of one process share its state directory.
     pub process_id: StrBytes,
-    /// What it was assigned last.
+    /// The previous target assignment.
     pub assigned: Arc<Tasks>,
 }
 
+/// Tasks by member ID.
 pub type Assignment = BTreeMap<StrBytes, Arc<Tasks>>;
 
 type Task<'a> = (&'a StrBytes, i32);
 
+/// Computes the group's target assignment.
 pub fn assign(group: &Group) -> Assignment {
     let mut table = Table::new(group);
     if !table.members.is_empty() {
@@ -71,24 +75,24 @@ fn tasks(group: &Group, is_stateful: bool) -> Vec<Task<'_>> {
     parts.flat_map(|(id, part)| (0..part.task_count).map(move |task| (id, task))).collect()
 }
 
-/// How many tasks a member may have and the others still get as many, give or take one.
+/// The number of tasks per member that keeps loads within one of each other.
 #[derive(Default)]
 struct Quota {
     least: usize,
-    /// How many members may have one more.
+    /// The number of members that may get one extra task.
     extra: usize,
 }
 
-/// Members are their places in `members`.
+/// The state of the algorithm. Members are identified by their index in `members`.
 struct Table<'a> {
     members: Vec<(&'a StrBytes, &'a Member, Tasks)>,
-    /// How many tasks each has, and its place: the first has the fewest.
+    /// (task count, member), least loaded first.
     by_load: BTreeSet<(usize, usize)>,
     loads: Vec<usize>,
-    /// Where a task is now, in any role.
+    /// The members that have each task so far, in any role.
     places: BTreeMap<Task<'a>, Vec<usize>>,
     quota: Quota,
-    /// Who ran a task before, and who had its state.
+    /// The previous active and standby members of each task.
     before: BTreeMap<(Role, Task<'a>), Vec<usize>>,
 }
 
@@ -136,7 +140,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// One more standby for each of these, where another process has room for it.
+    /// Adds one standby for each task, if a process without that task exists.
     fn place_standbys(&mut self, tasks: &[Task<'a>]) {
         self.expect_more(tasks.len());
         let mut open = Vec::new();
@@ -154,7 +158,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Who has the task's state and can keep it.
+    /// Returns a member that has the task's state and can take its standby.
     fn with_state(&self, task: Task<'a>) -> Option<usize> {
         let before = [Role::Standby, Role::Active].map(|role| self.before.get(&(role, task)));
         let mut before = before.into_iter().flatten().flatten().copied();
@@ -173,7 +177,7 @@ impl<'a> Table<'a> {
         load < quota.least || (load == quota.least && quota.extra > 0)
     }
 
-    /// Whether no member of this one's process has the task.
+    /// Returns whether no member of this member's process has the task.
     fn is_elsewhere(&self, task: Task<'a>, at: usize) -> bool {
         let process = |at: usize| &self.members[at].1.process_id;
         let mut places = self.places.get(&task).into_iter().flatten();

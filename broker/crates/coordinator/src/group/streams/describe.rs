@@ -1,5 +1,4 @@
-//! What administrators see of a streams group: by StreamsGroupDescribe, and by DescribeGroups, which is all that
-//! older tools know.
+//! StreamsGroupDescribe for streams groups, and DescribeGroups for older tools.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +18,10 @@ use super::topology::Topology;
 use crate::group::described::classic_member;
 use crate::group::modern::progress;
 
-/// The only assignor that there is.
+/// The only streams assignor.
 const ASSIGNOR: &str = "sticky";
 
-/// What members of these groups do together, as ListGroups names it.
+/// The protocol type that ListGroups reports.
 pub(crate) const PROTOCOL_TYPE: &str = "streams";
 
 impl StreamsGroup {
@@ -40,7 +39,7 @@ impl StreamsGroup {
         }
     }
 
-    /// With the numbers of partitions that internal topics have, as far as they are known.
+    /// Describes the topology, with the partition counts of internal topics if they are known.
     fn describe_topology(&self, topology: &Topology) -> DescribedTopology {
         let configured = self.live.own.configured.as_ref().and_then(|one| one.as_ref().ok());
         let topic = |topic: &record_of::TopicInfo| {
@@ -88,7 +87,7 @@ impl StreamsGroup {
         }
     }
 
-    /// In the words of the classic protocol: the partitions that members read by their tasks.
+    /// Describes the group in the DescribeGroups format, with the input partitions of each member's active tasks.
     pub(crate) fn describe_as_classic(
         &self,
         image: &MetadataImage,
@@ -121,7 +120,7 @@ impl StreamsGroup {
             let internal = part.repartition_source_topics.iter().map(|topic| &topic.name);
             for name in part.source_topics.iter().chain(internal) {
                 let Some(topic) = image.topics.by_name(name) else { continue };
-                // Others of the same part may have more.
+                // Another topic of the subtopology may have more partitions.
                 let is_there = |number: &i32| topic.partition(*number).is_some();
                 read.entry(name).or_default().extend(tasks.keys().copied().filter(is_there));
             }

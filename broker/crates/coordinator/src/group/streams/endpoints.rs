@@ -1,8 +1,7 @@
-//! Which member is to be asked for what: applications whose members say where they can be reached find the state
-//! of a key so.
+//! Maps user endpoints to partitions, so that interactive queries can locate the state of a key.
 //!
-//! The threads of an application are members of their own and share its endpoint, which has one entry: clients up to
-//! 4.3 would keep the last of several.
+//! Each thread of an application instance is a member, and they share an endpoint. Their partitions are merged into one
+//! entry, because clients up to 4.3 keep only the last entry for an endpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use super::assignor::Role;
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
 
-/// Partitions by their topics.
+/// Partitions by topic name.
 type Partitions = BTreeMap<StrBytes, BTreeSet<i32>>;
 
 pub(super) fn of(group: &StreamsGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
@@ -43,7 +42,7 @@ fn listed(partitions: Partitions) -> Vec<TopicPartition> {
         .collect()
 }
 
-/// The partitions that the member's tasks of this role read.
+/// Adds the input partitions of the member's tasks in this role.
 fn add_partitions(
     partitions: &mut Partitions,
     topology: &Topology,

@@ -1,4 +1,4 @@
-//! What only streams groups have: a topology, and tasks in several roles.
+//! State specific to streams groups: the topology and task ownership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,26 +16,26 @@ pub(crate) type StreamsGroup = ModernGroup<Streams>;
 pub(crate) type Member = group::Member<Streams>;
 pub(crate) type Waiting = group::Waiting<Streams>;
 
-/// Of a topology that cannot be run yet.
+/// The validated epoch of a topology that cannot run yet.
 pub(super) const NOT_VALIDATED: i32 = -1;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Streams {
-    /// What the group's epoch rests on, when it rose last.
+    /// The assignment inputs at the last epoch bump.
     pub(crate) basis: Basis,
     pub(crate) topology: Option<Arc<Topology>>,
-    /// Who has a task, or has yet to give it up, and as what.
+    /// The members that hold each task and their roles, including tasks that are pending revocation.
     pub(super) holders: BTreeMap<(StrBytes, i32), BTreeMap<StrBytes, Role>>,
 }
 
-/// When this changes, who gets what is another question.
+/// The inputs whose change requires a new target assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Basis {
-    /// Of the topics of the topology; see [`topics::hash`].
+    /// The [`topics::hash`] of the topology's topics.
     pub(crate) metadata_hash: i64,
     /// The epoch of the topology, or [`NOT_VALIDATED`].
     pub(crate) validated_topology_epoch: i32,
-    /// The settings that the assignor was given.
+    /// The configs passed to the assignor.
     pub(crate) configs: BTreeMap<StrBytes, StrBytes>,
 }
 
@@ -46,41 +46,41 @@ impl Default for Basis {
     }
 }
 
-/// What no record holds.
+/// Transient state, which is not stored in records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Live {
-    /// What the topology comes to with the topics that there are.
+    /// The topology, resolved against the existing topics.
     pub(super) configured: Option<Result<Configured, Problem>>,
-    /// Rises whenever somebody with an endpoint has other tasks, or another endpoint.
+    /// Bumped when a member's endpoint changes, or the tasks of a member with an endpoint.
     pub(super) endpoint_epoch: i32,
-    /// The member that has asked all others to stop.
+    /// The member that requested the application's shutdown.
     pub(super) shutdown: Option<StrBytes>,
 }
 
-/// What a heartbeat wants to know.
+/// The details of a pending heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Asks {
-    /// The member may not know what it has.
+    /// The member may not know its assignment, so the response must include it.
     pub(super) wants_assignment: bool,
-    /// Up to which change it knows where others may be asked.
+    /// The endpoint information epoch that the member has.
     pub(super) endpoint_epoch: i32,
 }
 
 impl StreamsGroup {
-    /// What the topology comes to, if all its topics are there.
+    /// Returns the resolved topology if all its topics exist.
     pub(crate) fn ready(&self) -> Option<&Configured> {
         let configured = self.live.own.configured.as_ref()?.as_ref().ok()?;
         configured.missing.is_empty().then_some(configured)
     }
 
-    /// Once everybody has stopped the application may start again. Static members stay members meanwhile.
+    /// Clears the shutdown request once all members have left, including static members that left temporarily.
     pub(super) fn end_shutdown_if_done(&mut self) {
         if self.members.values().all(|member| member.progress.epochs.current == LEAVES_FOR_NOW) {
             self.live.own.shutdown = None;
         }
     }
 
-    /// Looks at the topics again, and says what the group's epoch rests on from now on.
+    /// Resolves the topology against `image` and returns the current assignment inputs.
     pub(super) fn look(
         &mut self,
         image: &MetadataImage,
@@ -105,7 +105,7 @@ impl StreamsGroup {
     }
 }
 
-/// All topics that a topology has to do with, in order.
+/// Returns all topics that a topology uses, sorted by name.
 pub(super) fn topics_of(topology: &Topology) -> BTreeSet<&StrBytes> {
     let parts = topology.subtopologies.iter();
     let topics = parts.flat_map(|part| {

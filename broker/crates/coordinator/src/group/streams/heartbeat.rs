@@ -1,7 +1,7 @@
-//! StreamsGroupHeartbeat: a member joins, stays or leaves.
+//! StreamsGroupHeartbeat: joins, renews or ends a membership.
 //!
-//! The member says what it is and which tasks it has; who joins says what the application is made of. The answer
-//! says what it runs from now on, and what keeps the group from running.
+//! The request carries the member's metadata and owned tasks, and the topology when joining. The response carries the
+//! member's assignment and the group's status.
 
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology as record_of;
 use protocol_codec::messages::streams_group_heartbeat as wire;
@@ -28,21 +28,22 @@ use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 
-/// "Unchanged", of a timeout.
+/// The value of a timeout field that has not changed.
 const UNCHANGED: i32 = -1;
 
-/// A heartbeat, with who sent it.
+/// A heartbeat request and its sender.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Beat {
     pub request: Request,
     pub client: Client,
-    /// The connection's number; a later one has a larger one.
+    /// The connection number, which increases with each new connection.
     pub connection: u64,
-    /// What the member says that it has; `None` if that has not changed.
+    /// The tasks that the member owns, or `None` if they are unchanged.
     pub owned: Option<Tasks>,
 }
 
 impl Beat {
+    /// Wraps a request and indexes its owned tasks.
     pub fn new(request: Request, client: Client, connection: u64) -> Self {
         let roles = [
             (Role::Active, &request.active_tasks),
@@ -118,7 +119,7 @@ pub(crate) fn heartbeat(
         group.live.own.endpoint_epoch += 1;
     }
     let is_other = is_new_topology || before.is_none_or(|before| said.concerns_others(&before));
-    // Topics and settings that have changed come by `refresh`.
+    // `refresh` handles changes to topics and configs.
     if is_other || group.live.own.configured.is_none() {
         raise_epoch(ctx, group, is_other);
     }
@@ -137,7 +138,7 @@ pub(crate) fn heartbeat(
     Ok(())
 }
 
-/// A heartbeat that says that its member goes.
+/// Handles a heartbeat with a leave epoch.
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
@@ -153,7 +154,7 @@ pub(crate) fn leave(
     Ok(StreamsAnswer { response, missing: Vec::new() })
 }
 
-/// The answer to a heartbeat that is refused.
+/// Builds an error response.
 pub(super) fn refusal(refused: &Refusal) -> StreamsAnswer {
     let response = Response {
         error_code: refused.code.into(),
@@ -163,8 +164,8 @@ pub(super) fn refusal(refused: &Refusal) -> StreamsAnswer {
     StreamsAnswer { response, missing: Vec::new() }
 }
 
-/// What the member says of itself after this heartbeat; what it leaves out has not changed, unless it joins: an
-/// application that was stopped may come back without an endpoint.
+/// Returns the member's metadata after this heartbeat. Null fields keep their previous value except on a join, because
+/// a restarted application may no longer have an endpoint.
 fn updated(before: Option<&Said>, beat: &Beat) -> Said {
     let request = &beat.request;
     let before = before.filter(|_| request.member_epoch != JOINS);
@@ -195,9 +196,10 @@ fn updated(before: Option<&Said>, beat: &Beat) -> Said {
     said
 }
 
-/// The topology of who joins, if the group has another one or none. A group that runs takes no other, as in
-/// Kafka; one in which nobody else is left takes it, so that an application that was stopped may come back
-/// changed.
+/// Returns a joining member's topology if it replaces the group's.
+///
+/// As in Kafka, a group with other members rejects a new topology. Otherwise it is accepted, so that a stopped
+/// application can restart with changes.
 fn new_topology(
     ctx: &Context<'_>,
     group: &StreamsGroup,
@@ -230,7 +232,7 @@ fn new_topology(
     }
 }
 
-/// Its parts in the order of their ids, which two members may say in different ones.
+/// Converts a topology to its record form. Sorts the subtopologies, because members may send them in any order.
 fn as_record(given: &wire::Topology) -> Topology {
     let topics = |topics: &[wire::TopicInfo]| topics.iter().map(topic).collect();
     let copartition = |group: &wire::CopartitionGroup| record_of::CopartitionGroup {
@@ -264,7 +266,7 @@ fn topic(topic: &wire::TopicInfo) -> record_of::TopicInfo {
     }
 }
 
-/// Whether the group has such tasks, as far as that is known.
+/// Checks that the owned tasks exist, if the topology is resolved.
 fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let Some(configured) = group.ready() else { return Ok(()) };
     for ((_, id), tasks) in owned.into_iter().flatten() {
@@ -283,7 +285,7 @@ fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), Refusa
     Ok(())
 }
 
-/// Refuses what no group could take, in Kafka's order and words.
+/// Validates a request, with the same order of checks and the same messages as Kafka.
 pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     let is_blank =
         |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());

@@ -1,4 +1,4 @@
-//! What a member of a streams group says of itself.
+//! The metadata of a streams group member.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::assignor::Role;
 /// Tasks of a subtopology, in one role.
 pub(crate) type TaskKey = (Role, StrBytes);
 
-/// What a member says of itself; all of it is in its record.
+/// A member's metadata, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Said {
     pub(crate) instance_id: Option<StrBytes>,
@@ -19,13 +19,13 @@ pub(crate) struct Said {
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topology_epoch: i32,
     pub(crate) process_id: StrBytes,
-    /// Where others may ask for what it has; host and port.
+    /// The host and port for interactive queries.
     pub(crate) endpoint: Option<(StrBytes, u16)>,
     pub(crate) tags: BTreeMap<StrBytes, StrBytes>,
 }
 
 impl Said {
-    /// Whether who gets what may be another question after this.
+    /// Returns whether the change from `before` requires a new target assignment.
     pub(super) fn concerns_others(&self, before: &Self) -> bool {
         self.topology_epoch != before.topology_epoch
             || self.rack_id != before.rack_id

@@ -1,4 +1,4 @@
-//! KIP-1071 as one of the newer protocols.
+//! The [`Protocol`] implementation of streams groups (KIP-1071).
 
 use std::collections::BTreeMap;
 
@@ -71,8 +71,8 @@ impl Protocol for Streams {
         }
     }
 
-    /// Nobody else runs the task, if the member is to run it, and nobody of its process has it, whose directory of
-    /// state it would share.
+    /// A task is free if it would not be active twice and no other member of the process has it, because they share a
+    /// state directory.
     fn is_free(group: &StreamsGroup, member_id: &StrBytes, key: &TaskKey, task: i32) -> bool {
         let (role, part) = key;
         let process = |id: &StrBytes| group.members.get(id).map(|member| &member.said.process_id);

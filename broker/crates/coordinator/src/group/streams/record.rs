@@ -105,7 +105,7 @@ fn epoch_key(group: &StrBytes) -> Key {
     Key::StreamsGroupMetadata(StreamsGroupMetadataKey { group_id: group.clone() })
 }
 
-/// The group's epoch, with what it rests on.
+/// Builds the group metadata record with the group epoch and the assignment inputs.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, basis: &Basis) -> Record {
     let configs = basis.configs.iter();
     let configs =
@@ -155,13 +155,13 @@ fn held(held: &Held<TaskKey>, role: Role) -> Vec<current::TaskIds> {
     let tasks = tasks.map(|((_, part), numbers)| current::TaskIds {
         subtopology_id: part.clone(),
         partitions: numbers.keys().copied().collect(),
-        // Only of what commits offsets.
+        // Only active tasks commit offsets.
         assignment_epochs: (role == Role::Active).then(|| numbers.values().copied().collect()),
     });
     tasks.collect()
 }
 
-/// What removes a group.
+/// Returns the tombstones that delete a group.
 pub(crate) fn tombstones(group: &StreamsGroup) -> Vec<Record> {
     let id = &group.id;
     let members = group.members.keys().flat_map(|member| Streams::member_tombstones(id, member));

@@ -1,4 +1,4 @@
-//! What the records of a streams group say.
+//! Replays the records of a streams group.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::group::modern::progress::{Held, Progress};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 
-/// The group that a record of a streams group belongs to; `None` if it is of another kind.
+/// Returns the group ID of a streams group record, or `None` for other records.
 pub(super) fn group_of(key: &Key) -> Option<&StrBytes> {
     match key {
         Key::StreamsGroupMetadata(key) => Some(&key.group_id),
@@ -74,7 +74,7 @@ impl StreamsGroup {
                 };
                 self.set_progress(&key.member_id, progress);
             }
-            // Tombstones of the group, which goes with them.
+            // The state machine handles the group's own tombstones by removing it.
             _ => {}
         }
     }
@@ -89,7 +89,7 @@ fn basis_of(value: &StreamsGroupMetadataValue) -> Basis {
     }
 }
 
-/// The topology with texts of its own: it must not keep the request's or the log's bytes.
+/// Copies the topology's strings, so that it does not keep the request or log buffer in memory.
 fn owned(topology: &Topology) -> Topology {
     let mut topology = topology.clone();
     let own = |text: &mut StrBytes| *text = owned_str(text);
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::group::modern::progress::Step;
 
-    /// That they are written as they are read, every history of `machine/tests/streams.rs` shows.
+    /// `machine/tests/streams.rs` checks that writing and reading agree.
     #[test]
     fn states_of_members_have_kafkas_numbers() {
         for (state, step) in [(1, Step::Stable), (2, Step::Revoking), (3, Step::Waiting)] {

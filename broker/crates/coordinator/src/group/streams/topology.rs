@@ -1,9 +1,8 @@
-//! What a topology comes to in this cluster: how many tasks each part of it has, and which internal topics
-//! are yet to be made.
+//! Resolves a topology against the cluster: the task count of each subtopology and the internal topics to create.
 //!
-//! A subtopology has a task for each partition of the topic with the most that it reads. A repartition topic
-//! has as many partitions as that which writes it, unless the application says how many; topics that are
-//! joined have equal numbers; a changelog has one partition for each task.
+//! A subtopology has one task per partition of its largest input topic. A repartition topic has one partition per task
+//! of its writer, unless the application sets a count. Co-partitioned topics have equal counts, and a changelog has one
+//! partition per task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,38 +14,39 @@ use protocol_codec::coordinator_records::consumer_offsets::streams_group_topolog
 
 use super::assignor::Part;
 
-/// As it stands in its record.
+/// A topology in its record form.
 pub(crate) type Topology = StreamsGroupTopologyValue;
 
-/// More than any application has. The time to configure a topology grows with the square.
+/// Far above real applications. The time to configure a topology is quadratic in this number.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
-/// Of all subtopologies together; each may be looked for once for every subtopology.
+/// The limit across all subtopologies. Each topic may be looked up once per subtopology.
 const REPARTITION_TOPICS_MAX: usize = 2 * SUBTOPOLOGIES_MAX;
 
-/// Of all subtopologies together. The assignor has each in memory, and a few bytes can ask for billions.
+/// The limit across all subtopologies. The assignor holds every task in memory, and a small request could declare
+/// billions.
 const TASKS_MAX: i64 = 200_000;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Configured {
-    /// By the ids of subtopologies.
+    /// By subtopology ID.
     pub(crate) parts: BTreeMap<StrBytes, Part>,
-    /// How many partitions the internal topics have, or are to have.
+    /// The required partition count of each internal topic.
     pub(crate) counts: BTreeMap<StrBytes, i32>,
-    /// Internal topics that do not exist. Until they do there is nothing to assign.
+    /// Internal topics that do not exist yet. No tasks are assigned until they do.
     pub(crate) missing: Vec<TopicInfo>,
 }
 
-/// Why there is nothing to assign.
+/// Why a topology cannot be assigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Problem {
     MissingSourceTopics(String),
     IncorrectlyPartitioned(String),
-    /// Whatever topics there are.
+    /// The topology is invalid regardless of the existing topics.
     Invalid(String),
 }
 
-/// `partitions_of` says how many partitions a topic has; `None` if there is none.
+/// Resolves a topology. `partitions_of` returns a topic's partition count, or `None` if it does not exist.
 pub(crate) fn configure(
     topology: &Topology,
     partitions_of: impl Fn(&StrBytes) -> Option<i32>,
@@ -82,7 +82,7 @@ pub(crate) fn configure(
         })?;
         let sources: BTreeSet<&StrBytes> = part.source_topics.iter().collect();
         for changelog in &part.state_changelog_topics {
-            // The log of a table may be the very topic that it is read from.
+            // A table may use its source topic as its changelog.
             if !sources.contains(&changelog.name) {
                 counts.insert(changelog.name.clone(), task_count);
             }
@@ -101,7 +101,7 @@ pub(crate) fn configure(
     Ok(configured)
 }
 
-/// How many partitions the repartition topics get, as far as joins do not ask for others.
+/// Computes the partition counts of the repartition topics, before co-partitioning.
 fn repartition_counts(
     parts: &[Subtopology],
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
@@ -110,7 +110,7 @@ fn repartition_counts(
     let fixed = topics.clone().filter(|topic| topic.partitions > 0);
     let mut counts: BTreeMap<_, _> =
         fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect();
-    // What is written out of another repartition topic has to wait for the number of that.
+    // A subtopology that reads a repartition topic must wait until that topic's count is known.
     let mut open: Vec<&Subtopology> = parts.iter().collect();
     loop {
         let before = open.len();
@@ -139,7 +139,7 @@ fn repartition_counts(
     Ok(counts)
 }
 
-/// The most partitions that a topic has out of which this part reads, as far as it is known.
+/// Returns the largest known partition count among a subtopology's input topics.
 fn part_count(
     part: &Subtopology,
     counts: &BTreeMap<StrBytes, i32>,
@@ -150,7 +150,7 @@ fn part_count(
     internal.chain(part.source_topics.iter().filter_map(partitions_of)).max()
 }
 
-/// Gives all topics that are joined the same number of partitions, as far as they are ours to decide.
+/// Gives the internal topics of a copartition group the same partition count as the others.
 fn copartition(
     part: &Subtopology,
     group: &CopartitionGroup,
@@ -173,7 +173,7 @@ fn copartition(
             fixed.insert(&topic.name, count);
         }
     }
-    // Topics of the user decide, then what the application has fixed.
+    // External topics and explicit counts take precedence over derived counts.
     let given: BTreeMap<_, _> = external.iter().chain(&fixed).map(|(k, v)| (*k, *v)).collect();
     let count = given.values().chain(internal.values().filter(|_| given.is_empty())).max();
     let Some(count) = count.copied() else { return Ok(()) };
@@ -190,7 +190,7 @@ fn copartition(
     Ok(())
 }
 
-/// The internal topics that are yet to be made, with their numbers of partitions.
+/// Returns the internal topics to create, with their partition counts.
 fn missing_topics(
     parts: &[Subtopology],
     counts: &BTreeMap<StrBytes, i32>,
@@ -244,7 +244,7 @@ mod tests {
             .map(|one| one.1)
     }
 
-    /// "0" reads a, writes r; "1" joins r with `others`, and logs its state.
+    /// Subtopology "0" reads a and writes r. "1" joins r with `others` and has a changelog.
     fn joining(others: &[&str], fixed: i32, changelog: &str) -> Topology {
         let from = Subtopology {
             subtopology_id: "0".into(),
@@ -282,12 +282,12 @@ mod tests {
         assert_eq!(counts(&joining(&[], 7, "log")), expected(7, 7));
         let part = &configure(&joining(&["b"], 0, "log"), existing).unwrap().parts["1"];
         assert_eq!(*part, Part { task_count: 5, is_stateful: true });
-        // A log that exists, and one that is a source.
+        // An existing changelog, and a changelog that is a source topic.
         assert_eq!(counts(&joining(&[], 0, "logged")), Ok(vec![("r".to_owned(), 3)]));
         assert_eq!(counts(&joining(&["b"], 0, "b")), Ok(vec![("r".to_owned(), 5)]));
     }
 
-    /// As a changelog the topic has the partitions that it should, so nothing would have to be made.
+    /// The topic has the right count as a changelog, so no topic creation would reject the huge count.
     #[test]
     fn nobody_gets_billions_of_tasks() {
         let mut greedy = joining(&[], 0, "log");

@@ -1,5 +1,5 @@
-//! What a defect may cost: the request that meets it, and a reload of its shard. And what no load
-//! may cost.
+//! Tests that a bug costs only the request that hits it and a reload of its shard, and that sustained load causes no
+//! errors.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use crate::group::event::Answer;
 use crate::runtime::Reply;
 use crate::runtime::log::{AppendDone, Write};
 
-/// A step of the machine that panics, as a request whose sender waits.
+/// Submits a request that panics in the state machine.
 fn panic_in_the_machine(rig: &Rig) -> oneshot::Receiver<Reply<Answer>> {
     rig.coordinator.submit(GROUP, |_| panic!("on purpose")).unwrap()
 }
@@ -32,21 +32,21 @@ async fn a_panic_fails_its_request_and_reloads_its_shard() {
     assert_eq!(joining.await.error_code, ErrorCode::NotCoordinator.code());
     rig.until_loaded().await;
     assert_eq!(rig.heartbeat(&member).await, 0);
-    // The timers go on.
+    // Timers still run after the reload.
     tokio::time::sleep(Duration::from_millis(10_100)).await;
     assert_eq!(rig.state().await, "Empty");
 }
 
-/// What a [`PanickingLog`] does once.
+/// The fault that a [`PanickingLog`] injects once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Once {
     PanicInReplay,
     PanicInAppend,
-    /// As when the thread that syncs the log has panicked.
+    /// Drops the callback, as after a panic of the fsync thread.
     ForgetAppend,
 }
 
-/// A log that fails once, in a way that no log should.
+/// A log that violates its contract once.
 struct PanickingLog {
     log: Arc<MemoryLog>,
     once: Mutex<Option<Once>>,
@@ -99,7 +99,7 @@ async fn a_panic_while_loading_is_tried_again() {
     assert_eq!(rig.fetch().await, 42);
 }
 
-/// Nobody knows whether the batch is in the log, so whoever waits asks again.
+/// The outcome of the write is unknown, so pending requests get a retriable error.
 #[tokio::test(start_paused = true)]
 async fn a_write_that_is_never_answered_ends_its_shard_and_no_request_waits_for_ever() {
     for way in [Once::PanicInAppend, Once::ForgetAppend] {
@@ -114,7 +114,7 @@ async fn a_write_that_is_never_answered_ends_its_shard_and_no_request_waits_for_
     }
 }
 
-/// The write of a timer, on which the timers of all groups depend.
+/// The write runs on the timer task, which all groups depend on.
 #[tokio::test(start_paused = true)]
 async fn a_panic_in_the_write_of_a_timer_ends_no_timer() {
     let log = Arc::new(PanickingLog { log: new_log(), once: Mutex::new(None) });
@@ -145,7 +145,7 @@ async fn commit_much(rig: &Rig) -> i16 {
     response.topics[0].partitions[0].error_code
 }
 
-/// In all more than may wait for the log, though never much of it waits at a time.
+/// The total exceeds the write queue limit, but the queued bytes never do.
 #[tokio::test(start_paused = true)]
 async fn a_log_that_is_always_busy_refuses_nobody() {
     let log = new_log();

@@ -1,8 +1,8 @@
-//! What holds while too few replicas are in sync, and while it is not known what the others have.
+//! Tests of the coordinator under min ISR and with uncommitted records after a failover.
 
 use super::*;
 
-/// Refused is what would write, and only that; what is due waits. Nobody is sent away by a reload.
+/// Only writes are rejected. Timers are deferred, and the shard is not reloaded.
 #[tokio::test(start_paused = true)]
 async fn without_enough_replicas_writes_are_refused_and_the_shard_goes_on() {
     let log = new_log();
@@ -13,7 +13,7 @@ async fn without_enough_replicas_writes_are_refused_and_the_shard_goes_on() {
     assert_eq!(rig.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
     assert_eq!(rig.list().await.error_code, 0, "the shard is not reloaded");
     assert_eq!(rig.heartbeat(&member).await, 0);
-    // The end of its session would have to be written.
+    // Expiring the session would need a write.
     tokio::time::sleep(Duration::from_secs(11)).await;
     assert_eq!(rig.state().await, "Stable");
 
@@ -26,7 +26,7 @@ async fn without_enough_replicas_writes_are_refused_and_the_shard_goes_on() {
     assert_eq!(rig.fetch().await, 3);
 }
 
-/// It would be forgotten for good: nobody tells it a second time.
+/// The notification is sent only once, so it must not be dropped.
 #[tokio::test(start_paused = true)]
 async fn what_is_told_without_enough_replicas_is_done_later() {
     let log = new_log();
@@ -42,7 +42,7 @@ async fn what_is_told_without_enough_replicas_is_done_later() {
     }
 }
 
-/// The last leader may have written what no other replica has: it may be cut yet.
+/// The previous leader may have written records that no other replica has, which can still be truncated.
 #[tokio::test(start_paused = true)]
 async fn who_takes_over_answers_when_what_it_replayed_is_committed() {
     let log = new_log();
@@ -57,7 +57,7 @@ async fn who_takes_over_answers_when_what_it_replayed_is_committed() {
     assert_eq!(starting.await.fetch().await, 42);
 }
 
-/// Who would wait for what is in flight is sent away, but not taken for dead.
+/// A heartbeat that would wait for the in-flight write is rejected, but still renews the session.
 #[tokio::test(start_paused = true)]
 async fn members_that_live_without_enough_replicas_stay_in_their_group() {
     let log = new_log();

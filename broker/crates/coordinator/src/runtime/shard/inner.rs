@@ -1,4 +1,4 @@
-//! What a shard does under its lock: the machine's steps, and whom they answer.
+//! The state under a shard's lock: the state machine and its pending requests.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,14 +12,14 @@ use crate::runtime::machine::{Now, OutcomeOf, StateMachine, Token};
 use crate::runtime::queue::{Due, WriteQueue};
 
 pub(super) struct Inner<M: StateMachine> {
-    /// `None` once the shard has ended.
+    /// `None` after the shard has closed.
     pub(super) machine: Option<Box<M>>,
-    /// Why, if nobody has told it to.
+    /// The error that closed the shard, unless the coordinator closed it.
     pub(super) failure: Option<AppendError>,
     pub(super) next_token: u64,
     pub(super) waiters: HashMap<Token, oneshot::Sender<Reply<M::Answer>>>,
     pub(super) writes: WriteQueue<M>,
-    /// What is to be done and nobody has taken yet.
+    /// Released background tasks that have not been taken yet.
     pub(super) orders: Vec<M::Order>,
 }
 
@@ -35,8 +35,8 @@ impl<M: StateMachine> Inner<M> {
         }
     }
 
-    /// Gives the machine's next deadline. After an error the shard has to end: the machine may
-    /// have done half of its step.
+    /// Runs one step and returns the next deadline. After an error the shard must close, because the step may be
+    /// partially applied.
     pub(super) fn step(
         &mut self,
         now: Now,
@@ -56,14 +56,14 @@ impl<M: StateMachine> Inner<M> {
     pub(super) fn deliver(&mut self, due: Due<M>) {
         for (token, answer) in due.replies {
             if let Some(waiter) = self.waiters.remove(&token) {
-                // A client that has gone does not listen any more.
+                // The client may have disconnected.
                 let _ = waiter.send(Ok(answer));
             }
         }
         self.orders.extend(due.orders);
     }
 
-    /// Answers one request with an error.
+    /// Fails one pending request with `error`.
     pub(super) fn refuse(&mut self, token: Option<Token>, error: ErrorCode) {
         if let Some(waiter) = token.and_then(|token| self.waiters.remove(&token)) {
             let _ = waiter.send(Err(error));

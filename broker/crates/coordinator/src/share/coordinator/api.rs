@@ -1,4 +1,4 @@
-//! What leaders and the group coordinator call, if this broker coordinates the partition.
+//! Entry points of the local share coordinator, for partition leaders and the group coordinator.
 
 use protocol_codec::ErrorCode;
 use tokio::time::timeout;
@@ -11,7 +11,10 @@ use crate::share::key::ShareKey;
 use crate::share::state::KeptState;
 
 impl ShareCoordinator {
-    /// Asks what is answered by all that is known of a partition, with the epoch of that state.
+    /// Returns a share partition's state epoch and state, and fences earlier leaders.
+    ///
+    /// # Errors
+    /// The state is uninitialized, the request is fenced, or the coordinator is unavailable.
     pub async fn read(
         &self,
         key: &ShareKey,
@@ -24,7 +27,10 @@ impl ShareCoordinator {
         }
     }
 
-    /// Asks for a change.
+    /// Applies an initialize, write or delete request.
+    ///
+    /// # Errors
+    /// The request is invalid or fenced, or the coordinator is unavailable.
     pub async fn change(
         &self,
         key: &ShareKey,
@@ -37,7 +43,10 @@ impl ShareCoordinator {
         }
     }
 
-    /// Asks how far a group is in a partition.
+    /// Returns a share partition's summary.
+    ///
+    /// # Errors
+    /// The partition is unknown, or the coordinator is unavailable.
     pub async fn summarize(&self, key: &ShareKey) -> Result<Summary, Refusal> {
         match self.question(key, Question::Summarize, None).await? {
             Answer::Summary(summary) => summary,
@@ -55,7 +64,7 @@ impl ShareCoordinator {
         let event = |token| Event { token, key: key.clone(), question: question.clone(), stamp };
         let waiter = match question {
             Question::Summarize => self.ask(&id, event),
-            // A leader that reads is written down too.
+            // A read also writes a record, which stores the leader epoch.
             _ => self.submit(&id, event),
         };
         // A write that times out may still be committed. The stamp makes its retry idempotent.

@@ -1,4 +1,4 @@
-//! What the share coordinator is asked, and what it says.
+//! The requests and responses of the share coordinator.
 
 use protocol_codec::ErrorCode;
 
@@ -8,7 +8,7 @@ use crate::runtime::Token;
 use crate::share::key::ShareKey;
 use crate::share::state::KeptState;
 
-/// Somebody asks something of a partition.
+/// A request for one share partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Event {
     pub token: Token,
@@ -18,14 +18,15 @@ pub struct Event {
     pub stamp: Option<Stamp>,
 }
 
+/// An operation on a share partition's state.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Question {
-    /// The group begins with the partition, or somewhere else in it: -1 is where its settings say.
+    /// Creates or resets the state. A start offset of -1 means `share.auto.offset.reset`.
     Initialize {
         state_epoch: i32,
         start_offset: i64,
     },
-    /// All that is known, for who begins to lead the partition.
+    /// Reads the full state for a new partition leader.
     Read {
         leader_epoch: i32,
     },
@@ -38,6 +39,7 @@ pub enum Question {
     Delete,
 }
 
+/// The response to a [`StateRequest`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     Done(Result<(), Refusal>),
@@ -47,7 +49,7 @@ pub enum Answer {
 }
 
 impl Question {
-    /// The answer that it gets when it is refused.
+    /// Builds the error response for this request.
     pub(super) fn refused(&self, refusal: Refusal) -> Answer {
         match self {
             Question::Read { .. } => Answer::State(Err(refusal)),
@@ -59,18 +61,18 @@ impl Question {
     }
 }
 
-/// How far a group is in a partition.
+/// The progress of a share group in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
-    /// -1: it has not begun.
+    /// -1 if the start offset is not set yet.
     pub start_offset: i64,
-    /// Records behind the start that are done with; -1: not counted.
+    /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
 }
 
-/// Why something is refused, in Kafka's words.
+/// A rejection, with Kafka's error code and message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Refusal {
     pub error: ErrorCode,
@@ -90,4 +92,5 @@ impl std::fmt::Display for Refusal {
     }
 }
 
+/// The outcome of one event of the share coordinator.
 pub type Outcome = crate::runtime::Outcome<Record, Answer>;

@@ -1,4 +1,4 @@
-//! The records of `__share_group_state`: whole states are written, changes of them read too.
+//! The records of `__share_group_state`. Only snapshots are written, but Kafka's updates are read too.
 
 use bytes::Bytes;
 use protocol_codec::coordinator_records::share_group_state::share_snapshot::StateBatch;
@@ -13,16 +13,18 @@ use crate::share::key::ShareKey;
 use crate::share::runs::Runs;
 use crate::share::state::{KeptRuns, KeptState, batches_of, kept};
 
-/// The types of records that are known here: a whole state, a change of one.
+/// The known record types: `ShareSnapshot` and `ShareUpdate`.
 const RECORD_TYPES: std::ops::RangeInclusive<i16> = 0..=1;
 const VALUE_VERSION: i16 = 0;
 
+/// A record of `__share_group_state`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     pub key: ShareKey,
     pub change: Change,
 }
 
+/// The value of a record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change {
     Whole(Known),
@@ -30,7 +32,7 @@ pub enum Change {
     Gone,
 }
 
-/// A change that Kafka wrote.
+/// An incremental update that Kafka wrote.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Part {
     pub leader_epoch: i32,
@@ -40,11 +42,11 @@ pub struct Part {
 /// The leader epoch of a state that no leader has read yet.
 pub const UNREAD: i32 = -1;
 
-/// All that is known of a share partition.
+/// The full stored state of a share partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Known {
     pub snapshot_epoch: i32,
-    /// Rises when the group begins anew in the partition.
+    /// Increases when the share partition is initialized again.
     pub state_epoch: i32,
     pub leader_epoch: i32,
     pub start_offset: i64,
@@ -74,18 +76,18 @@ impl Known {
         }
     }
 
-    /// What the next record begins with.
+    /// Returns a copy with the next snapshot epoch and a new write timestamp.
     pub(super) fn next(&self, now_ms: i64) -> Self {
         let snapshot_epoch = self.snapshot_epoch.wrapping_add(1);
         Self { snapshot_epoch, written_ms: now_ms, ..self.clone() }
     }
 
-    /// Takes over what a leader says: of the records it names, and where the partition starts.
+    /// Merges a leader's state batches and start offset into the snapshot.
     pub(super) fn take(&mut self, state: &KeptState) {
         for batch in &state.batches {
             self.records.set(batch.first, batch.last, (batch.state, batch.deliveries));
         }
-        // -1: where it was.
+        // -1 leaves the start offset unchanged.
         if state.start_offset >= 0 {
             self.start_offset = state.start_offset;
         }
@@ -101,7 +103,7 @@ impl MachineRecord for Record {
         let key = Key::ShareSnapshot(ShareSnapshotKey { group_id, topic_id, partition });
         let value = match &self.change {
             Change::Whole(known) => Some(value_of(known).encode(VALUE_VERSION)?),
-            // Ours are never parts.
+            // Updates are never written.
             Change::Part(_) | Change::Gone => None,
         };
         Ok((key.encode()?, value))

@@ -1,4 +1,4 @@
-//! Leaders that come and go, and a topic that Kafka has written to.
+//! Tests of the share coordinator: leader changes, delayed requests and records written by Kafka.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::share::state::{KeptState, RecordState, StateBatch};
 
 const NOW: Now = Now { ms: 1, wall_ms: 1_000 };
 
-/// A coordinator with the log that it has written.
+/// A state machine and its log.
 struct Written {
     machine: Machine,
     log: Vec<Record>,
@@ -69,7 +69,7 @@ impl Written {
         }
     }
 
-    /// What a restart finds, through the bytes of the log.
+    /// Returns a new coordinator that has replayed the encoded log.
     fn reloaded(&self) -> Self {
         let mut again = Self::new();
         for record in &self.log {
@@ -82,7 +82,7 @@ impl Written {
     }
 }
 
-/// A cluster that has the topic.
+/// Returns an image that contains the topic.
 fn with_topic() -> Arc<MetadataImage> {
     let topic_id = Uuid::ONE;
     let mut records = vec![MetadataRecord::Topic { name: "t".into(), topic_id }];
@@ -127,7 +127,7 @@ fn a_leader_that_was_replaced_writes_no_more() {
     assert_eq!((state.start_offset, &*state.batches), (10, &expected[..]));
     assert_eq!(coordinator.done(write(4, 99, &[])), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(coordinator.read(4), Err(ErrorCode::FencedLeaderEpoch));
-    // The group begins somewhere else: its leader has to read that first.
+    // After an offset reset, the leader must read the state again before it writes.
     assert_eq!(coordinator.done(begin(2)), Ok(()));
     assert_eq!(coordinator.done(write(5, 99, &[])), Err(ErrorCode::FencedStateEpoch));
 
@@ -199,7 +199,7 @@ fn changes_that_kafka_wrote_count() {
     let batches = [StateBatch { deliveries: 3, ..batch(4, 5, RecordState::Archived) }];
     assert_eq!((state.start_offset, &*state.batches), (2, &batches[..]));
 
-    // The topic is compacted: what comes in parts is written as a whole when it is loaded.
+    // The topic will be compacted, so the load rewrites updates as a snapshot.
     let loaded = coordinator.machine.on_loaded(NOW).records;
     let [Record { change: Change::Whole(known), .. }] = &loaded[..] else { panic!("{loaded:?}") };
     assert_eq!((known.start_offset, known.leader_epoch), (2, 7));

@@ -1,27 +1,27 @@
-//! A member says what became of the records that it has. All of what it says counts, or nothing.
+//! Applies a member's acknowledgements for one partition, either all or none.
 //!
-//! It counts once the share coordinator has written it down. If that fails, the member has the records as before,
-//! for as long as it had them anyway.
+//! They take effect once the share coordinator has persisted them. If that write fails, the member keeps the records
+//! until their original locks expire.
 
 use broker_config::share_group::Settings;
 
 use super::{Reason, Record, SharePartition, State, Verdict};
 
-/// What became of a record.
+/// The type of an acknowledgement (KIP-932).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckType {
-    /// There was none at this offset.
+    /// The offset has no record.
     Gap,
     Accept,
-    /// Somebody else may try.
+    /// Makes the record available for redelivery.
     Release,
-    /// Nobody else need try.
+    /// Archives the record without redelivery.
     Reject,
-    /// It takes longer.
+    /// Extends the acquisition lock.
     Renew,
 }
 
-/// The same of all records between two offsets.
+/// An acknowledgement of the offsets `first..=last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ack {
     pub first: i64,
@@ -48,10 +48,10 @@ pub enum AckError {
 }
 
 impl SharePartition {
-    /// Returns the number of the write that makes it count; `None`: nothing needs to be written.
+    /// Applies acknowledgements. Returns the number of the write that persists them, or `None` if none is needed.
     ///
     /// # Errors
-    /// Not all of the records are with this member.
+    /// The member does not hold all of the records, or lock renewal is disabled.
     pub fn acknowledge(
         &mut self,
         now_ms: i64,
@@ -69,7 +69,7 @@ impl SharePartition {
         }
         let mut write = None;
         for ack in acks {
-            // What is gone from the log is nobody's concern any more.
+            // Offsets below the start offset have been deleted from the log or completed.
             for run in self.rows(ack.first.max(self.start), ack.last) {
                 let State::Acquired(mut lock) = run.value.state.clone() else { continue };
                 let deliveries = run.value.deliveries;
@@ -127,7 +127,7 @@ impl SharePartition {
         Verdict::GivenUp { reason, is_kept: self.settings.has_dead_letters }
     }
 
-    /// When a record that was released comes again: after a pause that doubles each time.
+    /// Returns when a released record becomes available. The backoff doubles with each delivery.
     fn free_from(&self, now_ms: i64, deliveries: i16) -> i64 {
         let Settings { backoff_ms, backoff_max_ms, .. } = self.settings;
         if backoff_ms <= 0 {
@@ -138,7 +138,7 @@ impl SharePartition {
         now_ms.saturating_add(pause_ms.min(backoff_max_ms.max(backoff_ms)))
     }
 
-    /// What members said of these records is written down, if it was part of this write.
+    /// Applies the acknowledgements that this write has persisted.
     pub(super) fn settled(&mut self, first: i64, last: i64, write: u64) {
         for run in self.rows(first, last) {
             let State::Settling(_, verdict, by) = run.value.state else { continue };
@@ -158,7 +158,7 @@ impl SharePartition {
         }
     }
 
-    /// It is not, and will not be.
+    /// Returns the records of a failed write to their members.
     pub(super) fn unsettled(&mut self, first: i64, last: i64, write: u64) {
         for run in self.rows(first, last) {
             let State::Settling(lock, _, by) = &run.value.state else { continue };

@@ -1,7 +1,7 @@
-//! A member gets records: first those that somebody has given back, in their order, then new ones.
+//! Acquires records for a member: first released records in offset order, then new ones.
 //!
-//! What the log has no record for (what compaction removed, markers of transactions, what was aborted) is done
-//! with at once: nobody is asked about it.
+//! Offsets without a deliverable record (compacted records, transaction markers and aborted records) are completed
+//! immediately.
 //!
 //! Records that keep failing are throttled as in Kafka: a fetch acquires only a part of their in-flight batch, and no
 //! other records of the partition.
@@ -13,19 +13,19 @@ use broker_config::share_group::Settings;
 use super::{InFlightBatch, Lock, Record, SharePartition, State};
 use crate::share::runs::Run;
 
-/// Rows that are kept behind a record that stays open. All of them fit into one record of the coordinator.
+/// The maximum number of ranges after an incomplete record. This many fit into one record of the share coordinator.
 const ROWS_MAX: usize = 40_000;
 
-/// What a member asks for.
+/// The parameters of a member's acquisition.
 #[derive(Debug, Clone)]
 pub struct Asked {
     pub member: Arc<str>,
     pub records_max: i64,
-    /// How many records the member likes to have together.
+    /// The preferred number of records per acquired range.
     pub batch_size: i64,
-    /// Never more than `records_max`, where else the batch of the log is completed.
+    /// Whether `records_max` is a hard limit. Otherwise the last log batch is acquired in full.
     pub is_strict: bool,
-    /// Its answer has records of other partitions.
+    /// Whether the response already has records of other partitions.
     pub has_others: bool,
 }
 
@@ -34,11 +34,11 @@ pub struct Asked {
 pub struct LogBatch {
     pub first: i64,
     pub last: i64,
-    /// Whether the group may see any of it.
+    /// `false` for control batches and for aborted batches that the group must not see.
     pub has_records: bool,
 }
 
-/// Records that a member has got.
+/// A range of acquired records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acquired {
     pub first: i64,
@@ -46,7 +46,7 @@ pub struct Acquired {
     pub deliveries: i16,
 }
 
-/// Records as they are handed out.
+/// The state of one acquisition in progress.
 struct Handing<'a> {
     asked: &'a Asked,
     until_ms: i64,
@@ -90,8 +90,8 @@ impl Handing<'_> {
 }
 
 impl SharePartition {
-    /// Where the log is to be read for the next member that asks. `None`: there is nothing for it until
-    /// somebody acknowledges, or the time of [`SharePartition::next_deadline`] has come.
+    /// Returns the offset at which the next fetch reads the log. Returns `None` if nothing can be acquired before an
+    /// acknowledgement or [`SharePartition::next_deadline`].
     pub fn next_offset(&self, now_ms: i64) -> Option<i64> {
         if self.notes.confirming.is_some() {
             return None;
@@ -109,7 +109,7 @@ impl SharePartition {
         has_room.then_some(self.end)
     }
 
-    /// Hands out what is free of what was read of the log, from offset `from` on.
+    /// Acquires the available records among the batches that were `read` from offset `from`.
     pub fn acquire(
         &mut self,
         now_ms: i64,
@@ -159,7 +159,7 @@ impl SharePartition {
         }
     }
 
-    /// There is nothing between these offsets.
+    /// Completes offsets that have no deliverable record.
     fn skip(&mut self, first: i64, last: i64) {
         let first = first.max(self.start);
         for run in self.rows(first, last) {
@@ -180,7 +180,7 @@ impl SharePartition {
         let mut free = self.rows(first, last);
         free.retain(|run| run.value.state.is_free(now_ms));
         if first <= self.end && self.end <= last {
-            // As many as there is room for: the others stay new.
+            // Acquire new records only up to the in-flight limit.
             let room = (self.settings.open_max - self.open()).max(0);
             let last = last.min(self.end.saturating_add(room) - 1);
             let value = Record::UNDELIVERED;
@@ -202,7 +202,7 @@ impl SharePartition {
         handing.is_full |= handing.count >= handing.asked.records_max.min(handing.hard_limit);
     }
 
-    /// Applies the throttle when a fetch reaches another in-flight batch with `run`.
+    /// Applies the throttle when a fetch reaches another in-flight batch with `range`.
     fn throttle(&self, now_ms: i64, handing: &mut Handing<'_>, run: &Run<Record>) {
         if run.value.batch == handing.current_batch {
             return;
@@ -222,8 +222,8 @@ impl SharePartition {
         }
     }
 
-    /// How far a row goes to the member. A record that gets its last chance goes alone: whatever it does to
-    /// its consumer, it does to no other.
+    /// Returns the last offset of `range` to acquire. A record's last delivery is isolated, so that a poison record
+    /// takes no other record with it.
     fn last_to_hand_out(&self, handing: &mut Handing<'_>, run: &Run<Record>) -> Option<i64> {
         let asked = handing.asked;
         if handing.is_full {

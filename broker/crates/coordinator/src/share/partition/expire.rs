@@ -1,10 +1,10 @@
-//! Records whose members say nothing: the time of their lock is over, or the member has gone.
+//! Releases records whose acquisition lock expired or whose member's session ended, and tracks retry backoffs.
 
 use super::{Reason, Record, SharePartition, State};
 use crate::share::runs::Run;
 
 impl SharePartition {
-    /// Does what is due. Returns whether there may be something for somebody now.
+    /// Expires locks and backoffs. Returns whether records may have become available.
     pub fn on_time(&mut self, now_ms: i64) -> bool {
         if self.deadline_ms > now_ms {
             return false;
@@ -19,7 +19,7 @@ impl SharePartition {
         true
     }
 
-    /// A member has gone: others get what it had. Returns whether that is anything.
+    /// Releases all records of a member. Returns whether it had any.
     pub fn release(&mut self, member: &str) -> bool {
         let its_own = self.all_that(|state| state.is_with(member));
         for run in &its_own {
@@ -29,7 +29,7 @@ impl SharePartition {
         !its_own.is_empty()
     }
 
-    /// The rows that pause, and until when. Kafka's records have no place for that.
+    /// Returns the ranges in a retry backoff with its end time. Kafka's record format cannot store this.
     pub fn pauses(&self, now_ms: i64) -> Vec<Run<i64>> {
         let pauses =
             self.records.iter().filter_map(|Run { first, last, value }| match value.state {
@@ -41,7 +41,7 @@ impl SharePartition {
         pauses.collect()
     }
 
-    /// Goes on with pauses from before it was loaded. A group that has been moved meanwhile has no such rows.
+    /// Restores the backoffs of an earlier instance. After an offset reset, no range matches them.
     pub fn resume(&mut self, pauses: &[Run<i64>]) {
         for &Run { first, last, value: from_ms } in pauses {
             for run in
@@ -54,7 +54,7 @@ impl SharePartition {
         }
     }
 
-    /// Ends a lock. Nobody waits for that to be written down; if it is not, the record comes once more.
+    /// Ends a lock without waiting for the state write. If that is lost, the record gets one extra delivery.
     fn free(&mut self, run: &Run<Record>) {
         let deliveries = run.value.deliveries;
         if deliveries < self.settings.deliveries_max {

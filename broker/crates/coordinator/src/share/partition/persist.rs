@@ -1,21 +1,21 @@
-//! What the share coordinator is to write down, one write after the other: what was said meanwhile makes up the
-//! next one.
+//! Builds the state writes for the share coordinator. One write is in flight at a time, and changes in the meantime
+//! form the next.
 
 use super::{Record, SharePartition, State, Verdict};
 use crate::share::runs::Run;
 use crate::share::state::{KeptState, NO_OFFSET, RecordState, StateBatch};
 
-/// What is not written down yet.
+/// The changes that are not persisted yet.
 #[derive(Debug)]
 pub(super) struct Notes {
     /// The number of the next write.
     next: u64,
     waiting: Vec<(i64, i64)>,
-    /// Of the write that is under way.
+    /// The offset ranges of the in-flight write.
     in_flight: Option<Vec<(i64, i64)>>,
-    /// The start offset that is written down, or is being written.
+    /// The start offset that is persisted or being written.
     start: i64,
-    /// Nothing is handed out before this write, or a later one, is done.
+    /// No records are acquired until this write or a later one succeeds.
     pub(super) confirming: Option<u64>,
 }
 
@@ -24,7 +24,7 @@ impl Notes {
         Self { next: 0, waiting: Vec::new(), in_flight: None, start, confirming: None }
     }
 
-    /// Returns the number of the write that will have it.
+    /// Marks a range as changed and returns the number of the write that will include it.
     pub(super) fn add(&mut self, first: i64, last: i64) -> u64 {
         match self.waiting.last_mut().filter(|(_, before)| *before + 1 == first) {
             Some((_, its_last)) => *its_last = last,
@@ -35,24 +35,25 @@ impl Notes {
 }
 
 impl SharePartition {
-    /// Has the start offset written down although nobody has acknowledged anything: it was just decided, and a
-    /// later look at the log would give another one.
+    /// Forces a write of the start offset. A newly chosen one must be persisted, because choosing again later would
+    /// give a different offset.
     pub fn keep_start(&mut self) {
         self.notes.start = NO_OFFSET;
     }
 
-    /// Hands nothing out until the coordinator has taken another write.
+    /// Suspends acquisition until the coordinator has accepted another write.
     pub fn confirm(&mut self) {
         self.keep_start();
         self.notes.confirming = Some(self.notes.next);
     }
 
-    /// Whether there is anything that is not written down, or being written.
+    /// Returns whether there are changes that no write has included yet.
     pub fn has_news(&self) -> bool {
         !self.notes.waiting.is_empty() || self.start_when_settled() != self.notes.start
     }
 
-    /// What to write now, if there is anything and nothing is being written. [`SharePartition::written`] follows.
+    /// Returns the next write, unless there are no changes or one is in flight. Report its result with
+    /// [`SharePartition::written`].
     pub fn take_write(&mut self) -> Option<KeptState> {
         let start_offset = self.start_when_settled();
         if self.notes.in_flight.is_some() || !self.has_news() {
@@ -83,7 +84,7 @@ impl SharePartition {
         Some(KeptState { start_offset, complete_count, batches })
     }
 
-    /// What came of the write that was taken last; returns its number.
+    /// Applies the result of the in-flight write and returns its number.
     pub fn written(&mut self, is_written: bool) -> u64 {
         let write = self.notes.next.saturating_sub(1);
         for (first, last) in self.notes.in_flight.take().unwrap_or_default() {
@@ -95,8 +96,8 @@ impl SharePartition {
         }
         self.notes.confirming.take_if(|first| is_written && *first <= write);
         if !is_written {
-            // Nobody knows whether it was: it may have moved the start, and what was known behind is gone. So the
-            // next write has everything.
+            // The failed write may still have been applied, advancing the start offset and dropping earlier state. The
+            // next write therefore includes everything.
             self.notes.waiting.push((self.start, self.end - 1));
             self.notes.start = NO_OFFSET;
         }
@@ -104,7 +105,7 @@ impl SharePartition {
         write
     }
 
-    /// These are in the dead-letter topic, or never will be.
+    /// Archives a range whose DLQ write has succeeded or failed permanently.
     pub fn buried(&mut self, first: i64, last: i64) {
         for run in self.rows(first, last) {
             if run.value.state == State::Archiving {
@@ -115,14 +116,14 @@ impl SharePartition {
         self.move_start();
     }
 
-    /// Where the partition starts once all is written down that was said.
+    /// Returns the start offset after all pending acknowledgements are persisted.
     fn start_when_settled(&self) -> i64 {
         let open = self.records.iter().find(|run| !kept(run).state.is_final());
         open.map_or(self.end, |run| run.first)
     }
 }
 
-/// The same offsets, each once.
+/// Sorts the ranges and merges those that overlap or touch.
 fn joined(mut rows: Vec<(i64, i64)>) -> Vec<(i64, i64)> {
     rows.sort_unstable();
     rows.dedup_by(|later, before| {
@@ -135,7 +136,7 @@ fn joined(mut rows: Vec<(i64, i64)>) -> Vec<(i64, i64)> {
     rows
 }
 
-/// How a row is written down. Who has it does not count, nor does the delivery that is under way.
+/// Returns the persisted form of a range, which omits the lock and the delivery in progress.
 fn kept(run: &Run<&Record>) -> StateBatch {
     let deliveries = run.value.deliveries;
     let (state, deliveries) = match &run.value.state {

@@ -1,5 +1,4 @@
-//! Random histories of members that accept, release, reject, fall silent and go, with state writes that fail and
-//! leaders that load what was written; and the cases that have a name.
+//! Unit tests of the share partition state machine. `histories` has the randomized tests.
 
 mod histories;
 mod throttling;
@@ -48,7 +47,7 @@ fn rows(acquired: &[Acquired]) -> Vec<(i64, i64, i16)> {
     acquired.iter().map(|one| (one.first, one.last, one.deliveries)).collect()
 }
 
-/// A partition that has given records 0 to 9 to member "a" at time 0.
+/// Returns a partition in which member "a" has acquired records 0 to 9 at time 0.
 fn with_ten(settings: Settings) -> SharePartition {
     let mut partition = SharePartition::new(settings, &KeptState::default());
     let got = partition.acquire(0, &asked("a", 10), 0, &[records(0, 9)]);
@@ -178,7 +177,7 @@ fn offsets_without_records_are_given_to_nobody() {
         .acknowledge(0, "a", &[ack(0, 1, AckType::Accept)[0], ack(5, 6, AckType::Accept)[0]])
         .unwrap();
     assert_eq!(write(&mut partition).start_offset, 8);
-    // A marker alone moves the start too, and that is kept: the group has no lag.
+    // A marker alone also advances and persists the start offset, so the group has no lag.
     assert!(partition.acquire(0, &asked("a", 10), 8, &[markers(8, 8)]).is_empty());
     assert_eq!(write(&mut partition).start_offset, 9);
     assert_eq!(partition.take_write(), None);
@@ -201,7 +200,7 @@ fn no_more_records_are_open_than_the_group_allows() {
     let read = [records(0, 99)];
     assert_eq!(rows(&partition.acquire(0, &asked("a", 1_000), 0, &read)), [(0, 19, 1)]);
     assert_eq!(partition.next_offset(0), None);
-    // One that takes long holds up no others.
+    // One slow record does not block the others.
     partition.acknowledge(0, "a", &ack(1, 19, AckType::Accept)).unwrap();
     write(&mut partition);
     assert_eq!(rows(&partition.acquire(0, &asked("a", 1_000), 20, &read)), [(20, 38, 1)]);
@@ -234,7 +233,7 @@ fn dead_letters_are_kept_until_they_are_buried() {
     let kept = write(&mut partition);
     assert_eq!(kept.batches[0].state, RecordState::Archiving);
     assert_eq!(partition.take_given_up()[0].reason, Reason::Rejected);
-    // Whoever leads next goes on with that.
+    // The next leader resumes the DLQ write.
     let mut next = SharePartition::new(settings, &kept);
     assert_eq!(next.take_given_up()[0].reason, Reason::Earlier);
     assert_eq!((next.start(), next.next_offset(0)), (0, Some(10)));
@@ -242,7 +241,7 @@ fn dead_letters_are_kept_until_they_are_buried() {
     assert_eq!(write(&mut next).start_offset, 10);
 }
 
-/// What the share coordinator makes of one write after the other.
+/// Applies a write to the stored state, as the share coordinator does.
 pub(super) fn merged(old: &KeptState, new: &KeptState) -> KeptState {
     let mut runs = Runs::default();
     for batch in old.batches.iter().chain(&new.batches) {

@@ -1,5 +1,4 @@
-//! Which partitions belong to a transaction: they are added, and their leaders ask before they append its
-//! first batch.
+//! Adds partitions to a transaction, and verifies them for leaders before the first batch is appended.
 
 use protocol_codec::ErrorCode;
 
@@ -9,7 +8,7 @@ use super::{Machine, TimerKey, TooLarge, charges};
 use crate::runtime::owned::owned_str;
 
 impl Machine {
-    /// Whether the producer's last transaction is decided, and partitions are still being told.
+    /// Returns whether the producer's previous transaction is still writing its markers.
     pub(super) fn is_being_finished(&self, add: &Add) -> bool {
         let known = self.of_producer(&add.transactional_id, add.producer);
         known.is_ok_and(|known| matches!(known.state, TransactionState::Prepare(_)))
@@ -53,8 +52,8 @@ impl Machine {
         out.reply(token, Answer::Done(ErrorCode::None));
     }
 
-    /// Which of these partitions do not belong to the producer's transaction. One that is decided takes
-    /// nothing more, so nobody has to wait for its end here.
+    /// Returns the given partitions that are not in the producer's transaction. A prepared transaction accepts no more
+    /// records, so this never waits.
     pub(super) fn missing(&self, asked: &Add) -> Result<Partitions, ErrorCode> {
         let known = self.of_producer(&asked.transactional_id, asked.producer)?;
         let mut missing = asked.partitions.clone();

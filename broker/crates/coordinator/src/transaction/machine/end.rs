@@ -1,9 +1,8 @@
-//! The end of a transaction: decided, told to all its partitions, finished.
+//! Commits and aborts transactions: prepare, write the markers, complete.
 //!
-//! Who asked for it is answered when all partitions know, so that a reader finds the records at once and
-//! the next transaction meets nothing unfinished. That they know is written down only if nothing else is
-//! soon written for the id, and nobody waits for it: whoever loads the log before tells them again, which
-//! changes nothing.
+//! EndTxn returns after all markers are written, so consumers see the records immediately and the next transaction does
+//! not have to wait. The Complete record is deferred, and skipped if another record for the ID follows soon. A
+//! coordinator that loads the log without it resends the markers, which is harmless.
 
 use std::borrow::Cow;
 
@@ -16,21 +15,20 @@ use super::{Machine, TimerKey, markers};
 use crate::runtime::StateMachine as _;
 use crate::runtime::owned::owned_str;
 
-/// How long the log may take a finished transaction for unfinished. A producer that goes on within it
-/// saves a write, and a failover has no more to tell again than this long brings.
+/// How long the Complete record is deferred. A producer that starts its next transaction in this time saves a write. It
+/// also bounds the markers that a failover resends.
 pub(in crate::transaction) const FINISHED_DELAY_MS: i64 = 1_000;
 
-/// What becomes of a request to end a transaction.
+/// How to handle an EndTxn request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    /// It ends an open one.
+    /// Moves the ongoing transaction to a Prepare state.
     Decide,
-    /// What is being finished comes first.
+    /// Waits for the prepared transaction to complete.
     Wait,
-    /// It has been done already: the answer was lost.
+    /// The request is a retry of one that succeeded.
     Done,
-    /// Nothing is open. The producer cannot know whether something of its is still on its way, so it
-    /// goes on with another epoch.
+    /// Aborts without an open transaction. The epoch is still bumped, because the producer may have requests in flight.
     AbortNothing,
     Refuse(ErrorCode),
 }
@@ -73,7 +71,7 @@ impl Machine {
         }
     }
 
-    /// Writes down how a transaction ends, and has its partitions told.
+    /// Writes the Prepare record and schedules the markers.
     pub(super) fn decide(
         &mut self,
         now: Now,
@@ -94,7 +92,7 @@ impl Machine {
         self.write(out, id, next);
     }
 
-    /// Orders the markers of a transaction that an earlier coordinator decided.
+    /// Schedules the markers of a transaction that an earlier coordinator prepared.
     ///
     /// The decision is committed again first. Another replica may hold an uncommitted Complete record at this
     /// offset. If that replica became the coordinator, it would write no marker in its epoch, and a delayed marker
@@ -106,7 +104,7 @@ impl Machine {
         self.write(out, id, transaction);
     }
 
-    /// All partitions know. Whoever waited for that is handled now.
+    /// Completes a transaction whose markers are all written, and handles the parked requests.
     pub(super) fn finished(
         &mut self,
         now: Now,
@@ -134,7 +132,7 @@ impl Machine {
         }
     }
 
-    /// Writes down what is finished, so that nobody finishes it again who loads the log.
+    /// Writes the deferred Complete records, so that a reload does not resend their markers.
     pub(super) fn write_finished(&mut self, out: &mut Outcome) {
         for id in std::mem::take(&mut self.unwritten) {
             if let Some(finished) = self.transactions.get(&id).map(Cow::into_owned) {
@@ -143,8 +141,8 @@ impl Machine {
         }
     }
 
-    /// The producer has not ended its transaction in time: it may be gone. It is fenced, so that what it
-    /// still sends belongs to nothing; it may begin anew.
+    /// Aborts a timed-out transaction. The epoch is bumped to fence the producer's late requests, but the producer can
+    /// recover.
     pub(super) fn time_out(&mut self, now: Now, out: &mut Outcome, id: &StrBytes) {
         let known = self.transactions.get(id);
         let Some(known) = known.filter(|known| known.state == TransactionState::Ongoing) else {
@@ -159,7 +157,8 @@ impl Machine {
         self.decide(now, out, id, next, Decision::Abort);
     }
 
-    /// A partition cannot be told for long. What is decided stays so; all others ask again.
+    /// Responds to parked requests when the markers take too long. The EndTxn that prepared the transaction succeeds,
+    /// and the others get `CONCURRENT_TRANSACTIONS`.
     pub(super) fn give_up(&mut self, out: &mut Outcome, id: &StrBytes) {
         let known = self.transactions.get(id).map(Cow::into_owned);
         for event in self.take_parked(id) {
@@ -182,10 +181,9 @@ impl Machine {
     }
 }
 
-/// Kafka's rules, but for two. A commit that has succeeded succeeds again, also for a client of an older
-/// version than the one that committed (as Flink does after a restart). Who commits what was aborted, by
-/// its timeout most likely, has been fenced and hears that: Kafka Streams begins anew then, and dies of
-/// INVALID_TXN_STATE.
+/// Follows Kafka's rules, with two exceptions. Repeating a successful commit succeeds even with an older request
+/// version, as Flink does after a restart. Committing a transaction that was aborted, usually by its timeout, gives
+/// `PRODUCER_FENCED`: Kafka Streams recovers from that, whereas `INVALID_TXN_STATE` is fatal.
 fn verdict(state: TransactionState, claim: Claim, end: &End) -> Verdict {
     use TransactionState::{Complete, Empty, Ongoing, Prepare};
     let goes_on = end.version.has_epoch_per_transaction();
@@ -210,7 +208,7 @@ fn verdict(state: TransactionState, claim: Claim, end: &End) -> Verdict {
     }
 }
 
-/// Whether a transaction that is being finished is the one that this request ends, and ends as it asks.
+/// Returns whether the prepared transaction is the one that this request ends, with the same decision.
 fn is_decided_by(known: &Transaction, end: &End) -> bool {
     let ended =
         if known.version.has_epoch_per_transaction() { known.previous } else { known.producer };

@@ -1,4 +1,4 @@
-//! What goes into the transaction state machine and what comes out of it.
+//! The events and responses of the transaction state machine.
 
 use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -9,16 +9,17 @@ use super::state::{Decision, Partitions, Producer};
 use super::view::Filter;
 pub use crate::runtime::{Now, Token};
 
+/// An input of the transaction state machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     Init(Token, Init),
     Add(Token, Add),
-    /// The same, answered at once also while the last transaction is being finished.
+    /// Like `Add`, but never waits for the previous transaction to complete.
     AddNow(Token, Add),
-    /// Do these partitions belong to the producer's transaction?
+    /// Checks that the partitions are in the producer's transaction.
     Verify(Token, Add),
     End(Token, End),
-    /// All partitions know how the transaction of this producer has ended.
+    /// All markers of this producer's transaction are written.
     Finished {
         transactional_id: StrBytes,
         producer: Producer,
@@ -27,18 +28,18 @@ pub enum Event {
     List(Token, Filter),
 }
 
-/// A producer begins.
+/// An InitProducerId request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Init {
     pub transactional_id: StrBytes,
     pub timeout_ms: i32,
-    /// Who it was before: a producer that goes on after an error says it.
+    /// The current ID and epoch of a producer that recovers from an error (KIP-360).
     pub producer: Option<Producer>,
-    /// An id of no other producer, should one be needed.
+    /// An unused producer ID, in case a new one is needed.
     pub new_producer_id: Option<i64>,
 }
 
-/// A producer is about to write to partitions.
+/// A request to add partitions to a transaction, or to verify them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Add {
     pub transactional_id: StrBytes,
@@ -46,23 +47,24 @@ pub struct Add {
     pub partitions: Partitions,
 }
 
-/// A producer ends its transaction.
+/// An EndTxn request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct End {
     pub transactional_id: StrBytes,
     pub producer: Producer,
     pub decision: Decision,
-    /// Whether the client goes on with another epoch.
+    /// Determines whether the producer's epoch is bumped (KIP-890).
     pub version: TransactionVersion,
-    /// An id of no other producer, should one be needed.
+    /// An unused producer ID, in case a new one is needed.
     pub new_producer_id: Option<i64>,
 }
 
+/// The response of the transaction state machine to an [`Event`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    /// As whom the producer goes on that has begun, or has ended a transaction.
+    /// The producer's ID and epoch after InitProducerId or EndTxn.
     Producer(Result<Producer, ErrorCode>),
-    /// The same again, please, with a new producer id.
+    /// The caller must repeat the request with a new producer ID.
     NeedsProducerId,
     Done(ErrorCode),
     /// Partitions that do not belong to the transaction.
@@ -71,15 +73,16 @@ pub enum Answer {
     Listed(Vec<list_transactions::TransactionState>),
 }
 
-/// These partitions are to be told how a transaction has ended.
+/// The background task that writes a transaction's markers to its partitions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Markers {
     pub transactional_id: StrBytes,
     pub producer: Producer,
     pub decision: Decision,
-    /// By whose rules partitions take the markers.
+    /// The transaction version that the leaders validate the markers with.
     pub version: TransactionVersion,
     pub partitions: Partitions,
 }
 
+/// The outcome of one event of the transaction state machine.
 pub type Outcome = crate::runtime::Outcome<Record, Answer, Markers>;

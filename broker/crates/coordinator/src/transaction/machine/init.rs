@@ -1,7 +1,7 @@
-//! A producer begins under a transactional id: it gets the next epoch, which fences whoever was before.
+//! InitProducerId for a transactional ID: bumps the epoch, which fences earlier producers.
 //!
-//! One that names itself and finds its own open transaction waits until that is aborted and goes on; in
-//! Kafka the repetition that it is asked for would fence it.
+//! A producer that sends its current ID and epoch during its own open transaction waits for the abort and then
+//! continues. In Kafka, the retry that it is told to make would fence it.
 
 use protocol_codec::ErrorCode;
 
@@ -25,7 +25,7 @@ impl Machine {
         if let TransactionState::Prepare(_) = known.state {
             return self.park(now, &id, Event::Init(token, init));
         }
-        // Who does not say who it was takes over.
+        // A request without a producer ID takes over the transactional ID.
         let claim = init.producer.map_or(Ok(Claim::Current), |asker| known.claim(asker));
         let Ok(claim) = claim else {
             return out.reply(token, Answer::Producer(Err(ErrorCode::ProducerFenced)));

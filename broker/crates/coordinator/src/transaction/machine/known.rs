@@ -1,6 +1,7 @@
-//! What is known of each transactional id. There may be millions of them (some applications take a new one
-//! for every few transactions), and nearly all are idle: those are kept as the log keeps them, in some 100
-//! bytes.
+//! The in-memory state of all transactional IDs in one partition.
+//!
+//! There may be millions, because some applications use a new ID every few transactions. Nearly all are idle, and those
+//! are stored encoded, in about 100 bytes each.
 
 use std::borrow::{Borrow, Cow};
 use std::collections::{BTreeMap, HashSet};
@@ -15,10 +16,10 @@ use super::record;
 use super::state::{Transaction, TransactionState};
 use crate::runtime::budget::{Size, StateBudget, StateLimitExceeded};
 
-/// Transactions by id. An id is in one of the two.
+/// Transactions by ID. Each ID is in either `busy` or `idle`.
 #[derive(Debug, Default)]
 pub(in crate::transaction) struct Known {
-    /// Open, or being finished.
+    /// The IDs in an Ongoing or Prepare state.
     busy: BTreeMap<StrBytes, (Transaction, IdOwner)>,
     idle: HashSet<Idle>,
     pub(super) charges: Charges,
@@ -82,12 +83,12 @@ impl Known {
         self.idle.remove(id.as_bytes());
     }
 
-    /// Those that are open or being finished.
+    /// Returns the IDs in an Ongoing or Prepare state.
     pub(in crate::transaction) fn busy(&self) -> impl Iterator<Item = (&StrBytes, &Transaction)> {
         self.busy.iter().map(|(id, (transaction, _))| (id, transaction))
     }
 
-    /// All, in no order.
+    /// Returns all IDs in arbitrary order.
     pub(in crate::transaction) fn iter(
         &self,
     ) -> impl Iterator<Item = (StrBytes, Cow<'_, Transaction>)> {
@@ -100,12 +101,12 @@ impl Known {
     }
 }
 
-/// An id in one piece of memory: its length in two bytes, itself, and the value of its record. Then its owner.
+/// An idle ID in one allocation (a two-byte length, the ID and its record value), and its owner.
 #[derive(Debug)]
 struct Idle(Box<[u8]>, IdOwner);
 
 impl Idle {
-    /// `None`: it does not fit.
+    /// Returns `None` if the ID is too long or the state cannot be encoded.
     fn new(id: &str, transaction: &Transaction) -> Option<Self> {
         let length = u16::try_from(id.len()).ok()?.to_be_bytes();
         let value = record::encode_value(transaction).ok()?;

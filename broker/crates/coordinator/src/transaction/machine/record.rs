@@ -1,6 +1,7 @@
-//! The records of `__transaction_state`, byte for byte as Kafka 4.4 writes them: key version 0, value
-//! version 1. Where somebody may repeat what Kafka forgets in a restart, a tagged field of our own says
-//! who, which Kafka skips.
+//! The records of `__transaction_state`, byte for byte as Kafka 4.4 writes them: key version 0, value version 1.
+//!
+//! Kafka loses a producer's previous epoch in a restart. An extra tagged field, which Kafka skips, stores it where it
+//! cannot be derived, so that retries still succeed.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
@@ -21,11 +22,11 @@ const RECORD_TYPE: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 const NO_PRODUCER_ID: i64 = -1;
 
-/// What is known of a transactional id from here on.
+/// A record with the full state of one transactional ID.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     pub transactional_id: StrBytes,
-    /// `None`: it is forgotten.
+    /// `None` for a tombstone.
     pub transaction: Option<Transaction>,
 }
 
@@ -43,7 +44,7 @@ impl MachineRecord for Record {
         }
         let Key::TransactionLog(key) = Key::decode(key)?;
         let transaction = match value.map(decode_value).transpose()? {
-            // A state that Kafka never writes, of a later release perhaps.
+            // An unknown state, possibly from a later release.
             Some(None) => return Ok(None),
             known => known.flatten(),
         };
@@ -55,7 +56,7 @@ pub(super) fn encode_value(transaction: &Transaction) -> Result<Bytes, EncodeErr
     Value::TransactionLog(value_of(transaction)).encode(VALUE_VERSION)
 }
 
-/// `None`: in a state that is not known here.
+/// Decodes a value. Returns `None` for an unknown transaction state.
 pub(super) fn decode_value(value: Bytes) -> Result<Option<Transaction>, DecodeError> {
     let Value::TransactionLog(value) = Value::decode(RECORD_TYPE, value)?;
     Ok(transaction_of(&value))
@@ -66,7 +67,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
         topic: topic.clone(),
         partition_ids: partitions.iter().copied().collect(),
     });
-    // Kafka says "none" for an id whose transaction has not begun.
+    // Kafka writes null partitions in the Empty state.
     let has_none = transaction.state == TransactionState::Empty;
     let (producer, next) = (transaction.shown(), transaction.producer);
     let mut value = TransactionLogValue {
@@ -108,8 +109,8 @@ fn transaction_of(value: &TransactionLogValue) -> Option<Transaction> {
     })
 }
 
-/// The epoch with which a producer may repeat what it asked for. Kafka does not write it: who ended a
-/// transaction there had the epoch before, or the last one of the previous id.
+/// Returns the epoch with which a producer may retry its last request. Kafka does not store it. After a transaction has
+/// ended, it is the preceding epoch, or the last epoch of the previous producer ID.
 fn previous_epoch(value: &TransactionLogValue) -> i16 {
     let state = TransactionState::from_code(value.transaction_status);
     let version = TransactionVersion(value.client_transaction_version);

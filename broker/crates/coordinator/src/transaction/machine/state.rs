@@ -1,10 +1,10 @@
-//! One transactional id: who produces under it, and how far its transaction is.
+//! The state of one transactional ID: its producer and its transaction.
 //!
 //! ```text
 //! Empty -> Ongoing -> PrepareCommit -> CompleteCommit -> Ongoing ...
 //!                 \-> PrepareAbort  -> CompleteAbort  -/
 //! ```
-//! A new producer makes any of them Empty, but those that are being finished, which come first.
+//! InitProducerId resets any state to Empty, after an open transaction has completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,29 +14,30 @@ use storage::TransactionVersion;
 /// No producer has this epoch.
 pub(super) const NO_EPOCH: i16 = -1;
 
-/// No transaction has begun.
+/// The start time when there is no transaction.
 pub(super) const NOT_STARTED: i64 = -1;
 
-/// The last epoch of an id that a producer is given: the one after it is for fencing it.
+/// The highest epoch that a producer gets. The one above is reserved for fencing it.
 pub const EPOCH_LAST: i16 = i16::MAX - 1;
 
-/// Kafka's states, by the codes in the log.
+/// The state of a transaction, as in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionState {
     Empty,
     Ongoing,
-    /// Decided, and not all partitions know.
+    /// The outcome is decided, but some markers are not written yet.
     Prepare(Decision),
     Complete(Decision),
 }
 
+/// The outcome of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
     Commit,
     Abort,
 }
 
-/// A producer, as it names itself.
+/// A producer ID and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
     pub id: i64,
@@ -46,37 +47,39 @@ pub struct Producer {
 /// Partitions by topic.
 pub type Partitions = BTreeMap<StrBytes, BTreeSet<i32>>;
 
+/// The state of one transactional ID (Kafka's `TransactionMetadata`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
-    /// Who produces from now on; while the last transaction is being finished, who will.
+    /// The current producer. In a Prepare state, the producer for the next transaction.
     pub producer: Producer,
-    /// As whom this very producer was known before: when it asks again, because an answer was lost, it
-    /// is not fenced. Without an epoch it has used its new one, or is somebody else.
+    /// The producer's previous ID and epoch, with which a retry after a lost response is not fenced. The epoch is
+    /// `NO_EPOCH` once the new epoch has been used or another producer has taken over.
     pub previous: Producer,
-    /// By which the last transaction was ended.
+    /// The transaction version with which the last transaction ended.
     pub version: TransactionVersion,
     pub timeout_ms: i32,
     pub state: TransactionState,
     pub partitions: Partitions,
-    /// Milliseconds since 1970, or [`NOT_STARTED`].
+    /// Milliseconds since the Unix epoch, or [`NOT_STARTED`].
     pub started_ms: i64,
     pub updated_ms: i64,
 }
 
-/// The epochs of a producer id are used up.
+/// The epochs of a producer ID are exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NeedsProducerId;
 
-/// What a producer that asks is to the one that is known.
+/// How a request's producer ID and epoch match the stored ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// It is that one.
+    /// They are the current ones.
     Current,
-    /// It has got another epoch since, and may not have heard of it.
+    /// They are the previous ones, so the producer may have missed the response with the new epoch.
     Repeated,
 }
 
 impl TransactionState {
+    /// Returns the state's code in the log.
     pub fn code(self) -> i8 {
         match self {
             Self::Empty => 0,
@@ -88,21 +91,24 @@ impl TransactionState {
         }
     }
 
+    /// Returns all states.
     pub fn all() -> impl Iterator<Item = Self> {
         let both = [Decision::Commit, Decision::Abort];
         let ended = both.into_iter().flat_map(|how| [Self::Prepare(how), Self::Complete(how)]);
         [Self::Empty, Self::Ongoing].into_iter().chain(ended)
     }
 
+    /// Parses a state code from the log.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::all().find(|state| state.code() == code)
     }
 
+    /// Parses a state name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::all().find(|state| state.name() == name)
     }
 
-    /// As Kafka's tools show it.
+    /// Returns Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -116,13 +122,14 @@ impl TransactionState {
 }
 
 impl Decision {
+    /// Converts the `committed` flag of a request or marker.
     pub fn of(committed: bool) -> Self {
         if committed { Self::Commit } else { Self::Abort }
     }
 }
 
 impl Transaction {
-    /// The first producer of an id.
+    /// Creates the state of a new transactional ID.
     pub(super) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: Producer { id: producer_id, epoch: 0 },
@@ -136,10 +143,10 @@ impl Transaction {
         }
     }
 
-    /// What a producer that asks is to the one that is known.
+    /// Matches a request's producer against the current and the previous one.
     ///
     /// # Errors
-    /// It is neither that one nor was; Kafka's error for it.
+    /// `PRODUCER_FENCED` for another epoch, or `INVALID_PRODUCER_ID_MAPPING` for another producer ID.
     pub(super) fn claim(&self, asker: Producer) -> Result<Claim, ErrorCode> {
         if asker == self.producer {
             Ok(Claim::Current)
@@ -152,11 +159,10 @@ impl Transaction {
         }
     }
 
-    /// Gives who comes by this claim the epoch that it goes on with: the first of a new id, where those
-    /// of the old one are used up.
+    /// Bumps the epoch unless the request is a retry. Switches to a new producer ID if the epochs are exhausted.
     ///
     /// # Errors
-    /// A new id is needed.
+    /// The epochs are exhausted and `new_producer_id` is `None`.
     pub(super) fn advance(
         &mut self,
         claim: Claim,
@@ -165,7 +171,7 @@ impl Transaction {
     ) -> Result<(), NeedsProducerId> {
         let (from, is_used_up) = match claim {
             Claim::Current => (self.producer, self.producer.epoch >= epoch_last),
-            // The epoch that fenced it is not for it to have.
+            // The producer must not get the epoch that is reserved for fencing.
             Claim::Repeated => (self.previous, self.producer.epoch > epoch_last),
         };
         if is_used_up {
@@ -177,19 +183,19 @@ impl Transaction {
         Ok(())
     }
 
-    /// Takes its epoch from a producer that does not ask for it. It may go on when it asks.
+    /// Bumps the epoch to fence the producer, which can still recover with its previous epoch.
     pub(super) fn fence(&mut self) {
         self.previous = self.producer;
         self.producer.epoch = self.producer.epoch.saturating_add(1);
         self.version = TransactionVersion::EPOCH_PER_TRANSACTION;
     }
 
-    /// Nobody may repeat what was asked before.
+    /// Stops accepting retries with the previous epoch.
     pub(super) fn forget_previous(&mut self) {
         self.previous = Producer { id: self.producer.id, epoch: NO_EPOCH };
     }
 
-    /// The producer that logs and tools speak of: while a transaction is being finished, its.
+    /// Returns the producer for records and admin tools. In a Prepare state, that is the one in the markers.
     pub(super) fn shown(&self) -> Producer {
         match self.state {
             TransactionState::Prepare(_) => self.ending(),
@@ -197,7 +203,7 @@ impl Transaction {
         }
     }
 
-    /// In whose name the markers of a decided transaction are written.
+    /// Returns the producer ID and epoch for the markers of a prepared transaction.
     pub(super) fn ending(&self) -> Producer {
         if !self.version.has_epoch_per_transaction() {
             return self.producer;
@@ -205,7 +211,7 @@ impl Transaction {
         Producer { id: self.previous.id, epoch: self.previous.epoch.saturating_add(1) }
     }
 
-    /// No transaction, after whatever was.
+    /// Resets the state to Empty.
     pub(super) fn become_empty(&mut self, timeout_ms: i32, now_ms: i64) {
         self.timeout_ms = timeout_ms;
         self.state = TransactionState::Empty;

@@ -1,4 +1,4 @@
-//! What administrators see of transactional ids.
+//! DescribeTransactions, ListTransactions and the state counts for metrics.
 
 use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -7,14 +7,14 @@ use super::Machine;
 use super::event::Now;
 use super::state::{Transaction, TransactionState};
 
-/// Which ids are listed: those that everything here lets through.
+/// The filters of ListTransactions. An ID must match all of them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Filter {
-    /// `None`: any.
+    /// `None` matches any state.
     pub states: Option<Vec<TransactionState>>,
     /// Sorted in ascending order. An empty list matches any producer.
     pub producer_ids: Vec<i64>,
-    /// Only what began longer ago; negative: whatever.
+    /// Matches transactions that started more than this long ago. A negative value matches all.
     pub longer_than_ms: i64,
 }
 
@@ -28,7 +28,7 @@ impl Filter {
     }
 }
 
-/// How many transactional ids there are by state.
+/// The number of transactional IDs in each state.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Census {
     /// In the order of [`TransactionState::all`].
@@ -36,7 +36,7 @@ pub struct Census {
 }
 
 impl Census {
-    /// One id was in the first state and is in the second.
+    /// Counts a state change. `None` means that the ID does not exist.
     pub(super) fn moved(&mut self, from: Option<TransactionState>, to: Option<TransactionState>) {
         if let Some(count) = from.and_then(|state| self.of(state)) {
             *count -= 1;
@@ -46,12 +46,14 @@ impl Census {
         }
     }
 
+    /// Adds the counts of another partition.
     pub fn add(&mut self, other: &Self) {
         for (sum, count) in self.counts.iter_mut().zip(other.counts) {
             *sum += count;
         }
     }
 
+    /// Returns each state with its count.
     pub fn iter(&self) -> impl Iterator<Item = (TransactionState, usize)> {
         TransactionState::all().zip(self.counts)
     }
@@ -63,6 +65,7 @@ impl Census {
 }
 
 impl Machine {
+    /// Returns the number of transactional IDs in each state.
     pub fn census(&self) -> &Census {
         &self.census
     }

@@ -8,7 +8,7 @@ use crate::transaction::machine::end::FINISHED_DELAY_MS;
 const DECISIONS: [Decision; 2] = [Decision::Commit, Decision::Abort];
 
 impl World {
-    /// Few epochs, so that they are used up soon.
+    /// Lowers the epoch limit, so that epochs are exhausted quickly.
     fn with_last_epoch(epoch_last: i16) -> Self {
         let mut world = Self::new();
         world.config = Arc::new(TransactionConfig { epoch_last, ..(*config()).clone() });
@@ -16,7 +16,7 @@ impl World {
         world
     }
 
-    /// A transaction from its first partition to the answer of its end.
+    /// Runs a whole transaction and returns the producer for the next one.
     fn transaction(&mut self, producer: Producer, decision: Decision) -> Producer {
         assert_eq!(self.add(producer, 0), DONE);
         let waiting = self.end_as(EPOCH_PER_TRANSACTION, producer, decision).unwrap_err();
@@ -26,7 +26,7 @@ impl World {
     }
 }
 
-/// What EndTxn may meet.
+/// The states in which EndTxn is tested.
 const STATES: [&str; 6] = [
     "Empty",
     "Ongoing",
@@ -36,7 +36,7 @@ const STATES: [&str; 6] = [
     "timed out",
 ];
 
-/// Brings an id into one of these states, and gives back who may produce then.
+/// Brings the ID into one of these states and returns its current producer.
 fn reach(world: &mut World, state: &str) -> Producer {
     let producer = world.begin();
     match state {
@@ -59,7 +59,7 @@ fn reach(world: &mut World, state: &str) -> Producer {
     world.machine.transactions.get(ID).unwrap().producer
 }
 
-/// `+1` is success with the next epoch, `=` with the one that is known.
+/// Returns the EndTxn result: `+1` for success with the next epoch, `=` with the current one, or an error code.
 fn ended(state: &str, difference: i16, version: TransactionVersion, decision: Decision) -> String {
     let mut world = World::new();
     let known = reach(&mut world, state);
@@ -134,7 +134,7 @@ fn no_answer_that_is_lost_costs_anything_when_epochs_are_used_up() {
             assert_eq!((told.producer, told.version), (ending, EPOCH_PER_TRANSACTION));
             let mut next = None;
             if number == lost {
-                // The coordinator dies before, and after the partitions know.
+                // The coordinator fails over both before and after the markers are written.
                 world.restart();
                 assert_eq!(markers(&world), told);
                 let again = world.end_as(EPOCH_PER_TRANSACTION, producer, decision).unwrap_err();
@@ -159,7 +159,7 @@ fn no_answer_that_is_lost_costs_anything_when_epochs_are_used_up() {
     }
 }
 
-/// It was fenced with the last epoch of its id, and goes on with another id.
+/// The timeout fences the producer with the last epoch of its ID.
 #[test]
 fn who_is_late_with_the_last_epoch_gets_another_id() {
     for begins_anew in [false, true] {
@@ -190,7 +190,7 @@ fn who_waits_in_vain_hears_as_whom_it_goes_on() {
     world.pass(MARKER_WAIT_MS);
     let Some(Answer::Producer(Ok(next))) = world.answer(ending) else { panic!("no response") };
     assert_eq!((next.epoch, next.id != producer.id), (0, true));
-    // Its next transaction waits for this one, and so does its end.
+    // Both the next transaction and its EndTxn wait for this one.
     let adding = world.add(next, 0).unwrap_err();
     let nothing = world.end_as(EPOCH_PER_TRANSACTION, next, Decision::Commit).unwrap_err();
     world.pass(MARKER_WAIT_MS);
@@ -200,7 +200,7 @@ fn who_waits_in_vain_hears_as_whom_it_goes_on() {
     assert_eq!(world.add(next, 0), DONE);
 }
 
-/// A transaction that Flink opened as a new client, committed, and commits once more after a restart.
+/// Flink commits with a new request version, and repeats the commit with an old one after a restart.
 #[test]
 fn an_old_client_may_repeat_the_commit_of_a_new_one() {
     let mut world = World::new();

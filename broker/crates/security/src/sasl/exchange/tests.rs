@@ -1,4 +1,4 @@
-//! The exchange with a mechanism that lets in whoever says who he is, in two steps.
+//! Tests of the SASL state machine, with a two-step mechanism that accepts any name.
 
 use broker_common::principal::Principal;
 
@@ -33,7 +33,7 @@ impl Mechanism for Trusting {
     }
 }
 
-/// One connection, its clock, and how long somebody may be known.
+/// One connection, with its clock and session limits.
 struct Client {
     exchange: Exchange,
     now: Now,
@@ -101,7 +101,7 @@ fn nothing_is_taken_from_a_stranger_but_what_makes_him_known() {
     for api in [ApiKey::Produce, ApiKey::ApiVersions, ApiKey::SaslHandshake] {
         assert_eq!(client.admit(api), Ok(Frame::Request), "{api}");
     }
-    // He who is known for good is not asked again.
+    // A session without an expiry cannot re-authenticate.
     assert!(!client.handshake(SaslMechanism::Plain, Framing::Requests));
     assert_eq!(client.exchange.step(b"k", client.now, None), None);
 }
@@ -144,11 +144,11 @@ fn a_session_ends_unless_he_authenticates_again() {
     client.wait(ONE_MINUTE);
     assert!(client.admit(ApiKey::Produce).is_ok());
     assert!(client.log_in("k").is_ok());
-    // Not so soon again.
+    // It is too soon to re-authenticate again.
     assert!(!client.handshake(SaslMechanism::Plain, Framing::Requests));
     client.wait(ONE_MINUTE + Duration::from_millis(1));
     assert_eq!(client.admit(ApiKey::Produce), Err(Unexpected::Expired));
-    // Late, and still let in: the next request would have ended it.
+    // Late re-authentication is allowed, because only other requests close an expired session.
     assert!(client.log_in("k").is_ok());
 }
 

@@ -1,4 +1,4 @@
-//! The client's side of SCRAM: by this a node logs in at the others.
+//! The client side of SCRAM, which this node uses to authenticate to other nodes.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -9,12 +9,12 @@ use subtle::ConstantTimeEq as _;
 use super::messages::{self, ServerFirst};
 use super::xor;
 
-/// A server that asks for more wants to keep this node busy.
+/// The maximum iteration count, so that a malicious server cannot tie up the CPU.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 const GS2_HEADER: &str = "n,,";
 
-/// One exchange: [`ScramClient::first`], [`ScramClient::answer`], and the server's proof.
+/// One client exchange: [`ScramClient::first`], [`ScramClient::respond`], and then the server's proof.
 pub struct ScramClient {
     mechanism: ScramMechanism,
     password: String,
@@ -22,12 +22,12 @@ pub struct ScramClient {
     nonce: String,
 }
 
-/// What the server has to answer to the final message.
+/// The expected final message of the server.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ExpectedProof(String);
 
 impl ScramClient {
-    /// `nonce` is random and never the same twice.
+    /// Starts an exchange. `nonce` must be random and unique.
     pub fn new(mechanism: ScramMechanism, user: &str, password: &str, nonce: &str) -> Self {
         Self {
             mechanism,
@@ -37,17 +37,21 @@ impl ScramClient {
         }
     }
 
-    /// User and password are the id and the secret of a delegation token.
+    /// Marks the username and password as the ID and HMAC of a delegation token.
     pub fn by_token(mut self) -> Self {
         self.bare.push_str(",tokenauth=true");
         self
     }
 
+    /// Returns the client's first message.
     pub fn first(&self) -> Vec<u8> {
         format!("{GS2_HEADER}{}", self.bare).into_bytes()
     }
 
-    /// Proves to know the password, to a server that has said with which salt.
+    /// Returns the client's final message for the server's challenge, and the proof to expect in return.
+    ///
+    /// # Errors
+    /// The challenge is malformed, or has a wrong nonce or an unacceptable iteration count.
     pub fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), String> {
         let challenge =
             ServerFirst::parse(challenge).ok_or("the server sent a malformed SCRAM challenge")?;
@@ -78,13 +82,13 @@ impl ScramClient {
 }
 
 impl ExpectedProof {
-    /// Whether the server knows the user too, and does not only claim to.
+    /// Returns whether the server's final message proves that it has the user's credential.
     pub fn is(&self, answer: &[u8]) -> bool {
         answer.ct_eq(self.0.as_bytes()).into()
     }
 }
 
-/// Passwords stay out of logs.
+/// Omits the password, to keep it out of logs.
 impl fmt::Debug for ScramClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramClient").field("mechanism", &self.mechanism).finish_non_exhaustive()

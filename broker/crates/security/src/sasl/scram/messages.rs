@@ -1,5 +1,4 @@
-//! SCRAM's messages (RFC 5802, section 7), with the limits that Kafka has: no channel binding, names without
-//! SASLprep.
+//! SCRAM message formats (RFC 5802, section 7). As in Kafka, there is no channel binding and no SASLprep.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,11 +9,11 @@ pub(super) struct ClientFirst {
     pub authorization_id: Option<String>,
     pub user: String,
     pub nonce: String,
-    /// The name is that of a delegation token.
+    /// Whether the username is the ID of a delegation token.
     pub is_token: bool,
-    /// What the final message has to repeat: everything up to the second comma.
+    /// Everything up to the second comma. The final message must repeat it.
     pub gs2_header: String,
-    /// Everything behind it, which both sides sign.
+    /// The rest of the message (`client-first-message-bare`), which both sides sign.
     pub bare: String,
 }
 
@@ -45,7 +44,7 @@ impl ClientFirst {
             given => Some(name(given.strip_prefix("a=")?)?),
         };
         let mut attributes = bare.split(',').peekable();
-        // Nobody has a use for these yet.
+        // Skip the reserved `m=` attribute.
         let _ = attributes.next_if(|first| first.strip_prefix("m=").is_some_and(is_value));
         let user = name(attributes.next()?.strip_prefix("n=")?)?;
         let nonce = attributes.next()?.strip_prefix("r=").filter(|text| is_nonce(text))?.to_owned();
@@ -58,7 +57,7 @@ impl ClientFirst {
     }
 }
 
-/// The extension that says that a delegation token logs in.
+/// The extension that marks authentication with a delegation token.
 pub(super) const TOKEN: &str = "tokenauth";
 
 impl ServerFirst {
@@ -100,12 +99,12 @@ impl ClientFinal {
     }
 }
 
-/// `v=SIGNATURE`, by which a server shows that it knows the user too.
+/// Returns `v=SIGNATURE`, the server's proof.
 pub(super) fn server_final(signature: &[u8]) -> String {
     format!("v={}", BASE64.encode(signature))
 }
 
-/// `c=biws,r=NONCE`: no channel binding.
+/// Returns `c=biws,r=NONCE`, without channel binding.
 pub(super) fn client_final_without_proof(gs2_header: &str, nonce: &str) -> String {
     format!("c={},r={nonce}", BASE64.encode(gs2_header))
 }
@@ -114,12 +113,12 @@ pub(super) fn client_final(without_proof: &str, proof: &[u8]) -> String {
     format!("{without_proof},p={}", BASE64.encode(proof))
 }
 
-/// A name as it stands in a message.
+/// Escapes a name for use in a message.
 pub(super) fn encoded_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-/// A name out of a message: `=` only begins `=2C` and `=3D` there.
+/// Unescapes a name. `=` is valid only in `=2C` and `=3D`.
 fn name(encoded: &str) -> Option<String> {
     let mut parts = encoded.split('=');
     let mut name = parts.next()?.to_owned();
@@ -134,7 +133,7 @@ fn name(encoded: &str) -> Option<String> {
     is_value(&name).then_some(name)
 }
 
-/// `KEY=VALUE`, where the key has letters only.
+/// Parses `KEY=VALUE`, where the key has only letters.
 fn extension_of(attribute: &str) -> Option<(&str, &str)> {
     let (key, value) = attribute.split_once('=')?;
     let is_key = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic());

@@ -1,4 +1,4 @@
-//! SCRAM's two sides against each other, against the example of RFC 7677, and against forgers.
+//! Tests of the SCRAM client and server against each other, the example in RFC 7677, and forged messages.
 
 use std::num::NonZeroU32;
 
@@ -100,7 +100,7 @@ fn who_does_not_exist_is_refused_like_one_with_a_wrong_password() {
     assert_eq!((wrong.clone(), wrong.0), (nobody, None));
 }
 
-/// Its own part of the nonce comes twice, and is signed so.
+/// Old librdkafka sends and signs the client nonce twice.
 #[test]
 fn old_librdkafka_gets_in() {
     let mechanism = ScramMechanism::Sha256;
@@ -118,7 +118,7 @@ fn old_librdkafka_gets_in() {
     assert!(matches!(server.step(last.as_bytes(), 0), Ok(Step::Done { .. })));
 }
 
-/// Whoever has seen an exchange, or changes one on its way, gets nothing by it.
+/// A recorded or modified exchange must not authenticate.
 #[test]
 fn forged_final_messages_are_refused() {
     let forge = |alter: &dyn Fn(String) -> String| {

@@ -2,10 +2,10 @@
 
 use fancy_regex::{Captures, Regex};
 
-/// Puts a backslash before a reference to a group that there is not, so that it stays as it is written.
+/// Escapes references to groups that do not exist, so that they are kept literally.
 ///
-/// Kafka looks for the places in the text as it was, also after it has put in a backslash: the second one
-/// comes too early. Then the replacement cannot be used, there and here.
+/// Kafka computes the positions in the original text, so a second backslash is inserted too early and makes the
+/// replacement invalid. This function reproduces that bug.
 pub(super) fn escape_unknown_groups(replacement: &str, groups: usize) -> String {
     let mut escaped = replacement.to_owned();
     if groups == 0 {
@@ -32,8 +32,8 @@ pub(super) fn escape_unknown_groups(replacement: &str, groups: usize) -> String 
     escaped
 }
 
-/// Appends what `Matcher.appendReplacement` would: `$1` is a group, with as many digits as there are groups
-/// for, `${name}` one with a name, and a backslash takes a letter as it is.
+/// Appends the replacement like `Matcher.appendReplacement`. `$1` is a group, using as many digits as form a valid
+/// group number. `${name}` is a named group, and a backslash escapes the next character.
 pub(super) fn replace(
     replacement: &str,
     expression: &Regex,

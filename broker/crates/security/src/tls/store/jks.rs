@@ -1,14 +1,14 @@
-//! JKS, which keytool wrote before Java 9. The format is frozen:
+//! Reads JKS, the default format of keytool before Java 9. The format no longer changes:
 //!
-//! | bytes | |
+//! | field | size in bytes |
 //! |---|---|
-//! | `feedfeed`, version (1, 2), count of entries | 4 each |
-//! | for each: tag (1 key, 2 certificate), alias, time | 4, text, 8 |
-//! | a key: its bytes, count of certificates, those | bytes, 4, ... |
-//! | a certificate: type (version 2 only), its bytes | text, bytes |
-//! | SHA-1 over the password, "Mighty Aphrodite" and all before | 20 |
+//! | `feedfeed`, version (1 or 2), entry count | 4 each |
+//! | per entry: tag (1 key, 2 certificate), alias, timestamp | 4, text, 8 |
+//! | key entry: key, certificate count, certificates | bytes, 4, ... |
+//! | certificate: type (version 2 only), DER | text, bytes |
+//! | SHA-1 of the password, "Mighty Aphrodite" and all preceding bytes | 20 |
 //!
-//! A text has 2 bytes of length before it, bytes have 4. All lengths are compared with what is there.
+//! `text` has a 2-byte length prefix and `bytes` a 4-byte one. All lengths are bounds-checked.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
@@ -19,7 +19,7 @@ use super::{Passwords, Purpose, Store, StoreError};
 
 const SUM_BYTES: usize = 20;
 
-/// Takes from the front of what is left.
+/// A cursor over the unread bytes.
 struct Reader<'a>(&'a [u8]);
 
 pub(super) fn read(
@@ -28,7 +28,7 @@ pub(super) fn read(
     purpose: Purpose,
 ) -> Result<Store, StoreError> {
     let (content, sum) = bytes.split_last_chunk::<SUM_BYTES>().ok_or_else(cut)?;
-    // As in Java, a truststore opens without a password, and is then not compared with its sum.
+    // As in Java, a truststore can be opened without a password, which skips the integrity check.
     if let Some(password) = passwords.store {
         let computed = sha1(&[&utf16(password), b"Mighty Aphrodite", content]);
         verify_slices_are_equal(&computed, sum).map_err(|_| StoreError::WrongPassword)?;
@@ -99,8 +99,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Undoes Sun's own protection of keys: a salt, the key mixed with a stream of SHA-1 sums that begins with
-/// the salt, and a sum over password and key.
+/// Decrypts Sun's proprietary key protection: a salt, the key XORed with a SHA-1 keystream seeded by the salt, and a
+/// checksum of password and key.
 fn decrypt(protected: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
     let wrong = || StoreError::WrongKeyPassword;
     let damaged = |_| StoreError::Damaged("its private key cannot be read".to_owned());

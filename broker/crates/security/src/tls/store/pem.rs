@@ -1,5 +1,5 @@
-//! PEM as people have it: with real line breaks, on one line with blanks, or with `\n` written out, as it
-//! ends up in properties and variables; with other text round it; keys in PKCS#8, PKCS#1 and SEC1.
+//! Reads PEM. Line breaks may be real, replaced by spaces, or written as a backslash and `n`, as in properties and
+//! environment variables. Surrounding text is ignored. Keys may be PKCS#8, PKCS#1 or SEC1.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,7 +11,7 @@ use super::{Purpose, Store, StoreError, pkcs12};
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 
-/// One `BEGIN ... END`.
+/// One `BEGIN ... END` block.
 struct Block<'a> {
     label: &'a str,
     body: &'a str,
@@ -21,7 +21,7 @@ pub(super) fn is_pem(bytes: &[u8]) -> bool {
     bytes.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes())
 }
 
-/// Reads all keys and certificates of a text.
+/// Reads all keys and certificates in `text`.
 pub(super) fn read(
     text: &str,
     password: Option<&str>,
@@ -66,7 +66,7 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, StoreError> {
 
 impl Block<'_> {
     fn decode(&self) -> Result<Vec<u8>, StoreError> {
-        // No letter of base64: only the lines that say how the rest is encrypted have it.
+        // A colon is not base64. It appears only in the headers of legacy OpenSSL encryption.
         if self.body.contains(':') {
             return Err(StoreError::OldEncryption);
         }
@@ -77,8 +77,8 @@ impl Block<'_> {
     }
 }
 
-/// Decrypts a key in PKCS#8, by either generation of schemes: Kafka's documentation recommends
-/// `-v1 PBE-SHA1-3DES`, as Java long knew no other.
+/// Decrypts a PKCS#8 key with PBES2 or an older PBE scheme. Kafka's documentation recommends `-v1 PBE-SHA1-3DES`,
+/// because Java long supported nothing newer.
 fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivatePkcs8KeyDer<'static>, StoreError> {
     let password = password.ok_or(StoreError::NoKeyPassword)?;
     let Ok(encrypted) = EncryptedPrivateKeyInfoRef::try_from(der) else {

@@ -1,5 +1,5 @@
-//! PKCS#12: what keytool has written since Java 9, and what `openssl pkcs12 -export` writes. Old ones with
-//! RC2 and triple DES too.
+//! Reads PKCS#12, as written by keytool since Java 9 and by `openssl pkcs12 -export`. Legacy RC2 and 3DES encryption is
+//! supported.
 
 use p12_keystore::error::Error;
 use p12_keystore::{Pkcs12Archive, PrivateKeyBag};
@@ -16,8 +16,8 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, Stor
         error => StoreError::Damaged(error.to_string()),
     })?;
     let der = |cert: &p12_keystore::Certificate| CertificateDer::from(cert.as_der().to_vec());
-    // Java trusts what keytool has marked as trusted, and the certificate of a key, but no authority that
-    // is there only as part of the key's chain. OpenSSL marks nothing: then there is nothing but those.
+    // Java trusts the certificates that keytool marked as trusted and the certificate of a key, but not the rest of
+    // that key's chain. OpenSSL sets no marks, so in a store without marks or keys all certificates are trusted.
     let is_marked = archive.certs.iter().any(|bag| bag.trusted) || !archive.keys.is_empty();
     let trusted = archive
         .certs
@@ -35,12 +35,13 @@ fn key(bag: &PrivateKeyBag) -> PrivateKeyDer<'static> {
     PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())
 }
 
-/// Whether it is as with a wrong password. Without a sum over the whole, what comes out is just no key.
+/// Returns whether the error indicates a wrong password. Without a MAC, a wrong password shows up as a decryption
+/// error.
 fn is_password(error: &Error) -> bool {
     matches!(error, Error::MacError(_) | Error::Pkcs5Error(_) | Error::UnpadError)
 }
 
-/// Decrypts one key that lies alone in a PEM file, by putting it into an archive.
+/// Decrypts a single key from a PEM file by wrapping it in a PKCS#12 archive.
 pub(super) fn decrypt_key(
     encrypted: &[u8],
     password: &str,
@@ -66,7 +67,7 @@ pub(super) fn decrypt_key(
     }
 }
 
-/// Tag, length and content in DER.
+/// Encodes a DER tag, length and value.
 pub(in crate::tls) fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let length = content.len().to_be_bytes();

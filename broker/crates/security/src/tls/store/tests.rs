@@ -1,5 +1,4 @@
-//! Stores of all forms as they lie on disks. The real ones of keytool and openssl are read by
-//! `tests/tests/it/security/certificates.rs`.
+//! Tests of the store formats. `tests/tests/it/security/certificates.rs` covers files from real keytool and openssl.
 
 use rcgen::{CertificateParams, KeyPair};
 
@@ -7,7 +6,7 @@ use super::*;
 
 const PASSWORDS: Passwords<'_> = Passwords { store: Some("secret"), key: None };
 
-/// A key and its certificate as PEM.
+/// Returns a key and its certificate as PEM.
 fn pem() -> String {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

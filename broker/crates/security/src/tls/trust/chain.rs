@@ -17,7 +17,7 @@ use super::{Anchor, PeerRole, rules};
 use crate::tls::provider::{SIGNATURE_ALGORITHMS, key_algorithm, signature_algorithm};
 use crate::tls::unsupported;
 
-/// Certificates between the peer's and that of the truststore. What costs time here is the signatures.
+/// The maximum number of intermediate CAs, which bounds the number of signature checks.
 const INTERMEDIATES_MAX: usize = 6;
 
 /// A property of a certificate that Java accepts and webpki rejects.
@@ -125,14 +125,14 @@ fn in_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Optio
     Err(Some(error.into()))
 }
 
-/// How many authorities may stand between this one and the peer.
+/// Returns the number of intermediate CAs allowed below this one.
 fn path_length(certificate: &X509Certificate<'_>) -> Option<u32> {
     certificate.basic_constraints().ok()??.value.path_len_constraint
 }
 
 fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     let key = issuer.public_key();
-    // What it says outside of what is signed must be what it says inside.
+    // The unsigned signature algorithm must equal the signed one.
     if certificate.signature_algorithm != certificate.signature || unsupported::key(key).is_some() {
         return false;
     }

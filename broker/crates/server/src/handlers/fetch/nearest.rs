@@ -1,7 +1,7 @@
-//! Where a consumer had best read: from a replica in its own rack, if there is one (KIP-392).
+//! Selects a preferred read replica in the consumer's rack (KIP-392).
 //!
-//! The leader says so instead of giving records, and the consumer goes there. It comes back by itself
-//! from time to time, and when the follower refuses it, and is told again.
+//! The leader returns the replica's id instead of records, and the consumer switches to it. The consumer returns to the
+//! leader periodically, or when the follower rejects it, and is then redirected again.
 
 use std::cmp::Reverse;
 
@@ -14,16 +14,16 @@ use protocol_codec::messages::fetch::Request;
 use crate::broker::Broker;
 use crate::replication::Partition;
 
-/// Finds replicas near one consumer.
+/// Selects replicas in the rack of one consumer.
 pub(super) struct Nearest<'a> {
     broker: &'a Broker,
     rack: StrBytes,
-    /// By which the consumer came, and would come to the other broker.
+    /// The listener that the consumer connected to. The selected broker must have it too.
     listener: &'a str,
 }
 
 impl<'a> Nearest<'a> {
-    /// None where nothing is nearer than this broker.
+    /// Returns `None` if rack-aware selection does not apply or this broker is already in the consumer's rack.
     pub(super) fn of(
         broker: &'a Broker,
         context: &'a RequestContext,
@@ -40,7 +40,7 @@ impl<'a> Nearest<'a> {
         Some(Self { broker, rack: owned_str(rack), listener: &context.connection.listener })
     }
 
-    /// The follower in the consumer's rack that is furthest on, if it can go on at `offset` there.
+    /// Returns the most caught-up follower in the consumer's rack that can serve `offset`.
     pub(super) fn replica(&self, partition: &Partition, offset: i64) -> Option<i32> {
         if !partition.is_leader() || !partition.has_followers() {
             return None;

@@ -1,4 +1,4 @@
-//! One look at all partitions of a fetch.
+//! One read pass over all partitions of a fetch.
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::Request;
@@ -15,43 +15,43 @@ use crate::replication::fetch_session::{Entry, FetchSession, Known, Wanted};
 use crate::replication::partition::{NotUsable, PartitionData};
 use crate::replication::{Leadership, Partition};
 
-/// `isolation_level` of consumers that do not want to see open transactions.
+/// The `isolation_level` that hides records of open transactions.
 const READ_COMMITTED: i8 = 1;
 
-/// One fetch gets this part of the files that may be open: a session may have more partitions than
-/// the process has descriptors.
+/// One fetch may use this fraction of the open file budget, because a session can have more partitions than the process
+/// has file descriptors.
 const REGIONS_DIVISOR: usize = 8;
 
-/// Whether the client may read a topic. `None`: one that is asked for by an unknown id.
+/// Returns whether the client may read a topic. The argument is `None` for an unknown topic id.
 pub(super) type MayRead<'a> = dyn Fn(Option<&str>) -> bool + Send + Sync + 'a;
 
-/// What a fetch asks for as a whole.
+/// The parameters that apply to the whole fetch.
 pub(super) struct Limits<'a> {
     broker: &'a Broker,
     min_bytes: usize,
     max_bytes: usize,
-    /// Regions, each of which keeps a file open until the answer has left.
+    /// The maximum number of file regions. Each keeps a file open until the response is sent.
     max_regions: usize,
     read_committed: bool,
     pub(super) reader: Reader,
-    /// Consumers read from followers too.
+    /// Whether consumers may fetch from followers.
     followers_serve: bool,
-    /// Of a consumer that may have a nearer replica than this one.
+    /// Set if the consumer may have a closer replica than this one.
     nearest: Option<Nearest<'a>>,
 }
 
-/// What was found in one partition.
+/// The result of reading one partition.
 #[derive(Debug)]
 pub(super) struct PartitionRead {
     pub(super) error: ErrorCode,
-    /// The leader to ask instead.
+    /// The current leader, if the client should fetch from it instead.
     pub(super) leader: Option<Leadership>,
-    /// The follower to read from instead (KIP-392).
+    /// The preferred read replica (KIP-392).
     pub(super) preferred: Option<i32>,
     pub(super) log_start_offset: i64,
-    /// `last_fetched_epoch` and its end here, if the log has diverged from the reader's.
+    /// The diverging epoch and its end offset, if the reader's log has diverged from this one.
     pub(super) diverging: Option<(i32, i64)>,
-    /// The partition exists here.
+    /// Whether the partition exists on this broker.
     pub(super) was_found: bool,
     pub(super) read_committed: bool,
     pub(super) data: PartitionData,
@@ -84,8 +84,8 @@ impl<'a> Limits<'a> {
 }
 
 impl Limits<'_> {
-    /// What a follower hears of at once, although there are no records for it: a new log start, since
-    /// DeleteRecords waits for it, and what is committed, where consumers read from followers.
+    /// Returns whether a follower needs an immediate response even without records: the log start offset advanced
+    /// (DeleteRecords waits for it), or the high watermark advanced and consumers fetch from followers.
     fn is_news_for_follower(&self, known: &Known, read: &PartitionRead) -> bool {
         matches!(self.reader, Reader::Follower(_))
             && *known != Known::NOTHING
@@ -94,8 +94,8 @@ impl Limits<'_> {
     }
 }
 
-/// Reads every partition of the session, and says whether that is enough for an answer: enough
-/// bytes, or something that the client must hear of.
+/// Reads every partition of the session. Also returns whether to respond now, because there are enough bytes or there
+/// is an error or update for the client.
 pub(super) fn read_all(
     session: &FetchSession,
     limits: &Limits<'_>,
@@ -107,7 +107,7 @@ pub(super) fn read_all(
     let mut enough = limits.min_bytes == 0;
     let mut last_asked = None;
     for entry in session.entries() {
-        // The first batch comes even if it is larger than all limits, or a reader would be stuck.
+        // The first batch is returned even if it exceeds all limits, so that the reader makes progress.
         let name = name_of(entry);
         let may_read = match last_asked {
             Some((last, may_read)) if last == name => may_read,
@@ -127,7 +127,7 @@ pub(super) fn read_all(
         left = left.saturating_sub(len);
         regions += read.data.slices.regions.len();
         if regions >= limits.max_regions {
-            // The others come first the next time.
+            // The remaining partitions are served first in the next fetch.
             left = 0;
         }
         let must_be_told = read.diverging.is_some()
@@ -140,8 +140,8 @@ pub(super) fn read_all(
     (reads, enough)
 }
 
-/// The name of the topic, also if it has no replica here: who may not read does not learn whether it is
-/// there. One that is asked for by an unknown id has none.
+/// Returns the topic name, or `None` for an unknown topic id. It works without a local replica too, so that an
+/// unauthorized client cannot learn whether the topic exists.
 fn name_of(entry: &Entry) -> Option<&str> {
     match &entry.partition {
         Ok(partition) => Some(&partition.topic_partition().topic),
@@ -182,7 +182,7 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
     }
     let nearest = limits.nearest.as_ref();
     read.preferred = nearest.and_then(|nearest| nearest.replica(partition, wanted.fetch_offset));
-    // A follower that hears of what is committed a moment later than the leader's consumer has it soon.
+    // A follower's high watermark trails the leader's briefly, so the consumer waits instead of getting an error.
     let is_ahead = !partition.is_leader() && wanted.fetch_offset > log.high_watermark();
     let must_wait = matches!(limits.reader, Reader::Follower(follower)
         if follower.must_wait(limits.broker, partition));
@@ -206,7 +206,7 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
                     "Fetch from offset {} failed: {error}", wanted.fetch_offset
                 );
             }
-            // A follower begins anew where this log does.
+            // A follower restarts its log at this log start offset.
             let log_start_offset = if is_follower { log.log_start_offset() } else { -1 };
             return PartitionRead { log_start_offset, ..PartitionRead::error(code) };
         }
@@ -214,7 +214,10 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
     read
 }
 
-/// Where the reader's last epoch ended here, if its log is not a part of this one.
+/// Returns the diverging epoch and its end offset if the reader's log has diverged from this one.
+///
+/// # Errors
+/// `OffsetOutOfRange` if this log has no end offset for the reader's last fetched epoch.
 pub(crate) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, ErrorCode> {
     if wanted.last_fetched_epoch < 0 {
         return Ok(None);
@@ -228,7 +231,7 @@ pub(crate) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, E
 }
 
 impl PartitionRead {
-    /// Where an open transaction ends what may be read, if there is more and the reader has come that far.
+    /// Returns the last stable offset if the reader has reached it and an open transaction hides further records.
     pub(super) fn held_back_at(&self, fetch_offset: i64) -> Option<i64> {
         let PartitionData { high_watermark, last_stable_offset, .. } = self.data;
         let is_held = last_stable_offset < high_watermark && fetch_offset >= last_stable_offset;

@@ -1,7 +1,7 @@
-//! Who fetches: a consumer, or a broker that follows.
+//! Identifies the sender of a fetch: a consumer or a follower.
 //!
-//! A follower's fetch decides what is committed. So only a registered broker that comes by the
-//! brokers' own listener, and may do what brokers do, is taken for one (CVE-2018-1288).
+//! Follower fetches advance the high watermark. A sender therefore counts as a follower only if it is a registered
+//! broker, uses the inter-broker listener and has ClusterAction permission (CVE-2018-1288).
 
 use std::sync::Arc;
 
@@ -18,22 +18,23 @@ use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::NotUsable;
 use crate::replication::{Leadership, Partition};
 
-/// From this version on, consumers know that they may read from followers too.
+/// The first version in which consumers can fetch from followers.
 const FOLLOWERS_READ_FROM: i16 = 11;
 
+/// The kind of client that sent a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reader {
     Consumer,
-    /// A consumer of the time when only leaders were read from.
+    /// A consumer whose Fetch version only supports reading from the leader.
     LeadersConsumer,
-    /// A consumer that wants to know what this very replica has.
+    /// A consumer that reads this specific replica, even if it is a follower.
     DebuggingConsumer,
     Follower(Follower),
-    /// It says that it is a broker, and is none for all that is known here.
+    /// A client that claims to be a broker but cannot be verified as one.
     Impostor,
 }
 
-/// A broker with replicas of partitions that are led here.
+/// A broker that replicates partitions from this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Follower {
     broker_id: i32,
@@ -43,7 +44,7 @@ pub(crate) struct Follower {
 
 impl Reader {
     pub(super) fn of(broker: &Broker, context: &RequestContext, request: &Request) -> Self {
-        // Newer versions say it in the second place, and leave the first one at its default.
+        // Newer versions use `replica_state` and leave `replica_id` at its default.
         let said = [request.replica_id, request.replica_state.replica_id];
         let broker_id = said[0].max(said[1]);
         if broker_id < 0 {
@@ -62,12 +63,12 @@ impl Reader {
 }
 
 impl Reader {
-    /// Whether it says that it is a broker, which needs other rights than a consumer.
+    /// Returns whether the client claims to be a broker, which requires different permissions than a consumer.
     pub(super) fn says_broker(self) -> bool {
         matches!(self, Self::Follower(_) | Self::Impostor)
     }
 
-    /// The log, if this replica is one that the reader may read from.
+    /// Returns the log if this reader may read from the local replica.
     pub(super) fn log_of(
         self,
         partition: &Partition,
@@ -95,13 +96,13 @@ impl Follower {
         Some(Self { broker_id, broker_epoch, may_join: known.is_active() })
     }
 
-    /// Whether it is to be given no records for a while.
+    /// Returns whether the replication throttle currently withholds records from this follower.
     pub(super) fn must_wait(self, broker: &Broker, partition: &Partition) -> bool {
         let throttle = &broker.replicas().throttles().serving;
         !throttle.pause(broker.node(), partition).is_zero() && !partition.is_in_sync(self.broker_id)
     }
 
-    /// Notes what the follower is given.
+    /// Charges the bytes sent to this follower to the replication throttle.
     pub(super) fn note_served(
         self,
         broker: &Broker,
@@ -121,7 +122,7 @@ impl Follower {
         }
     }
 
-    /// Notes how far the follower is in each partition of its session.
+    /// Records the follower's fetch offset for each partition of its session.
     pub(super) fn note(self, session: &FetchSession) {
         for entry in session.entries() {
             if let Ok(partition) = &entry.partition {

@@ -1,8 +1,7 @@
-//! From what was read to what the client is told.
+//! Builds a Fetch response from partition reads.
 //!
-//! An incremental answer leaves out partitions of which nothing changed: no records, the same high
-//! watermark and log start. One with an error is always told, and told again when the error has
-//! gone.
+//! An incremental response omits unchanged partitions: those without records and with the same high watermark and log
+//! start offset. A partition with an error is always included, and once more after the error clears.
 
 use bytes::Bytes;
 use protocol_codec::messages::fetch::{
@@ -21,17 +20,17 @@ use crate::broker::{Broker, NodeAddress};
 use crate::replication::Leadership;
 use crate::replication::fetch_session::{FetchSession, Key, Known};
 
-/// From this version on, answers say who leads instead, and from the next one where (KIP-951).
+/// The first versions whose responses include the current leader and its endpoint (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 12;
 const ENDPOINTS_FROM: i16 = 16;
 
-/// What is needed to say where another leader is.
+/// The context needed to look up the endpoint of another leader.
 pub(super) struct LeaderHints<'a> {
     pub(super) broker: &'a Broker,
     pub(super) context: &'a RequestContext,
 }
 
-/// Builds the answer from one read for each partition of the session, in its order.
+/// Builds the response from one read per session partition, in session order.
 pub(super) fn build(
     session: &mut FetchSession,
     reads: Vec<PartitionRead>,
@@ -75,7 +74,7 @@ impl FetchAnswer {
             log_start_offset: read.log_start_offset,
             ..Default::default()
         };
-        // Empty and not null, as in Kafka, where no partition was found to be read.
+        // As in Kafka, the list is empty instead of null if the partition was not found.
         if read.was_found {
             let aborted = read.data.aborted.iter().map(|txn| AbortedTransaction {
                 producer_id: txn.producer_id,
@@ -122,7 +121,7 @@ impl FetchAnswer {
     }
 }
 
-/// The topic that was added last, if it is this one, or a new one.
+/// Returns the last topic of the response if it matches, and otherwise appends a new one.
 fn topic_of<'a>(
     response: &'a mut Response,
     topic: &StrBytes,

@@ -1,4 +1,4 @@
-//! Which partitions a fetch means: those of its request, or those of its session.
+//! Resolves a Fetch request and its fetch session to a list of partitions (KIP-227).
 
 use broker_coordinator::runtime::owned::owned_str;
 use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
@@ -12,25 +12,25 @@ use crate::replication::fetch_session::{
     FINAL_EPOCH, FetchSession, INITIAL_EPOCH, Key, Owner, Wanted, next_epoch,
 };
 
-/// From this version on, topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
 
-/// Before this version there are no sessions.
+/// The first version with fetch sessions.
 const SESSIONS_FROM: i16 = 7;
 
-/// What kind of fetch a request is.
+/// How a request uses fetch sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// All partitions are named, and forgotten afterwards.
+    /// The request lists all partitions, and no session is kept.
     Sessionless,
-    /// All partitions are named, and the client wants a session for them.
+    /// The request lists all partitions, and the client wants a session for them.
     Full,
-    /// Partitions are those of the session.
+    /// The partitions come from an existing session.
     Incremental,
 }
 
-/// The session of a fetch under way. One that was taken out of the cache goes back in any case:
-/// when it is closed, or when the request is dropped.
+/// The session of a fetch in progress. A session taken from the cache is always returned, either on close or when the
+/// request is dropped.
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
     broker: &'a Broker,
@@ -39,7 +39,7 @@ pub(super) struct Opened<'a> {
     session: FetchSession,
 }
 
-/// Finds out what to fetch.
+/// Creates or looks up the session for a request and applies the request's partition changes.
 pub(super) fn open<'a>(
     broker: &'a Broker,
     owner: Owner<'a>,
@@ -76,7 +76,7 @@ pub(super) fn open<'a>(
     name_partitions(request, |key, wanted| session.set(key, wanted));
     session.epoch = next_epoch(session.epoch);
     if session.is_empty() {
-        // As in Kafka: a session without partitions ends.
+        // As in Kafka, a session without partitions is closed.
         sessions.remove(owner, session.id);
         session.id = 0;
         return Ok(Opened { broker, owner, kind: Kind::Sessionless, session });
@@ -84,7 +84,7 @@ pub(super) fn open<'a>(
     Ok(Opened { broker, owner, kind: Kind::Incremental, session })
 }
 
-/// Looks up the partitions, if they may be others than at the last time.
+/// Looks up the session's partitions, unless the local replicas are unchanged since the last lookup.
 pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
     let replicas = broker.replicas();
     let generation = replicas.generation();
@@ -108,7 +108,7 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
                 }
                 topic.partition(*partition).cloned().ok_or_else(|| absent(known(), *partition))
             }
-            // A session goes on by the name of a topic that it has met: it may have been made anew.
+            // The session knows this topic's name, so it can detect that the topic was recreated with a new id.
             (None, Some(name)) if matches!(topics.partition(name, *partition), Lookup::Here(_)) => {
                 Err(ErrorCode::InconsistentTopicId)
             }
@@ -156,7 +156,7 @@ impl Opened<'_> {
         }
     }
 
-    /// The session that there was before this request, 0 for none.
+    /// Returns the id of the session that existed before this request, or 0.
     pub(super) fn session_id(&self) -> i32 {
         if self.kind == Kind::Incremental { self.session.id } else { 0 }
     }
@@ -191,7 +191,8 @@ impl Drop for Opened<'_> {
     }
 }
 
-/// What no real client does, and what is cheaper to find out than to look up every partition.
+/// Returns whether the request lists a partition twice. No real client does, and this check is cheaper than a lookup
+/// per partition.
 fn names_one_twice(request: &Request) -> bool {
     let named = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|one| (&*topic.topic, topic.topic_id, one.partition))
@@ -204,7 +205,8 @@ fn names_one_twice(request: &Request) -> bool {
     named.windows(2).any(|pair| pair.first() == pair.last())
 }
 
-/// The names are copies: a fetch that waits keeps nothing of its frame.
+/// Calls `each` for every requested partition. Names are copied so that a delayed fetch does not keep its request
+/// buffer alive.
 fn name_partitions(request: Request, mut each: impl FnMut(Key, Wanted)) {
     for topic in request.topics {
         let name = owned_str(&topic.topic);

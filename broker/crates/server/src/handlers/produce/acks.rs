@@ -1,22 +1,22 @@
-//! What a producer wants to have happened before it is answered.
+//! The `acks` level of a Produce request, combined with the broker's durability mode.
 
 use broker_config::Durability;
 use storage::RequiredAcks;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Acks {
-    /// `acks=0`: it is not answered.
+    /// `acks=0`: no response is sent.
     None,
     /// `acks=1`
     Leader,
-    /// `acks=all` where that promises no stable storage: all in-sync replicas have the batch.
+    /// `acks=all` without fsync: all in-sync replicas have the batch.
     AllReceived,
-    /// `acks=all`: on all in-sync replicas it outlives a loss of power.
+    /// `acks=all` with fsync: the batch survives a power failure on all in-sync replicas.
     AllDurable,
 }
 
 impl Acks {
-    /// As the request says it; `None` if it says something else.
+    /// Parses the request's `acks` field. Returns `None` if the value is invalid.
     pub(super) fn of(acks: i16, durability: Durability) -> Option<Self> {
         match acks {
             0 => Some(Self::None),
@@ -31,7 +31,7 @@ impl Acks {
         matches!(self, Self::AllReceived | Self::AllDurable)
     }
 
-    /// What the log of the leader does for it.
+    /// Returns the durability that the leader's own log must provide.
     pub(super) fn of_log(self) -> RequiredAcks {
         match self {
             Self::None => RequiredAcks::None,

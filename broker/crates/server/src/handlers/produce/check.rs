@@ -1,4 +1,4 @@
-//! Checks the batches of a request before they are appended.
+//! Validates the batches of a Produce request before they are appended.
 
 use broker_common::blocking;
 use bytes::Bytes;
@@ -8,24 +8,24 @@ use protocol_codec::records::{
 };
 use storage::{CompressionType, LogConfig, TimestampType};
 
-/// What a request may unpack to before the rest of it is long: a millisecond's work.
+/// The decompressed bytes that one request may validate inline: about a millisecond of work.
 const UNPACKED_INLINE_MAX: usize = 1 << 20;
 
-/// Compressed records are often this many times as long. What is more is found out.
+/// The expected compression ratio. A batch that exceeds the inline budget anyway is validated again as blocking work.
 const RATIO: usize = 4;
 
-/// Checks the batches of one request.
+/// Validates the batches of one request.
 pub(super) struct Checks {
     pub(super) version: i16,
     pub(super) compressed: CompressedCheck,
     pub(super) now_ms: i64,
-    /// What the batches so far have unpacked to.
+    /// The total decompressed size of the batches so far.
     pub(super) unpacked: usize,
 }
 
 impl Checks {
-    /// Checks a batch: at once while the request unpacks to little, where blocking is allowed from
-    /// then on. How much it is shows only on the way.
+    /// Validates a batch: inline while the request's decompressed size is small, and as blocking work after that. The
+    /// size is only known during decompression.
     pub(super) fn batch(
         &mut self,
         records: &Bytes,
@@ -54,22 +54,22 @@ impl Checks {
     }
 }
 
-/// What it takes to check a batch.
+/// The expected cost of validating a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Work {
-    /// Little, unless it unpacks to more than its size lets expect.
+    /// Cheap, unless the batch decompresses to more than expected.
     Short,
     Long,
-    /// It is compressed anew: all of its records are in memory meanwhile.
+    /// The batch is recompressed, so all of its records are in memory at once.
     Heavy,
 }
 
 impl Work {
-    /// `left`: what the request may still unpack to before the work is long.
+    /// `budget` is the number of bytes that the request may still decompress inline.
     fn of(records: &Bytes, rules: &ProduceRules, left: usize) -> Self {
         let may_be_long = records.len().saturating_mul(RATIO) > left;
         if !may_be_long && rules.compression.is_none() {
-            // The header is read once more only where it decides.
+            // Avoid parsing the header again unless it affects the result.
             return Self::Short;
         }
         let compression = BatchView::read(records)
@@ -84,7 +84,7 @@ impl Work {
     }
 }
 
-/// What Kafka refuses before it looks at the partition.
+/// Returns whether Kafka reports this error before it looks at the partition.
 pub(super) fn is_refused_unseen(error: &RecordError) -> bool {
     matches!(
         error,

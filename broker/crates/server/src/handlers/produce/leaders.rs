@@ -1,4 +1,4 @@
-//! Who leads the partitions that this broker does not lead (KIP-951).
+//! Leader hints in Produce responses, for partitions that this broker does not lead (KIP-951).
 
 use broker_security::context::RequestContext;
 use controller::MetadataImage;
@@ -10,11 +10,11 @@ use super::IDS_FROM;
 use crate::broker::{Broker, NodeAddress};
 use crate::replication::Leadership;
 
-/// From this version on, answers say who leads instead (KIP-951).
+/// The first version whose response includes the current leader (KIP-951).
 const LEADER_HINTS_FROM: i16 = 10;
 
-/// Says who leads what this broker does not lead or has no replica of, as it is when the client is
-/// answered: that may have changed while the request waited.
+/// Adds the current leader to each `NOT_LEADER_OR_FOLLOWER` result. It is looked up at response time, because it may
+/// have changed while the request waited.
 pub(super) fn name_leaders(broker: &Broker, context: &RequestContext, response: &mut Response) {
     if context.api_version < LEADER_HINTS_FROM {
         return;
@@ -36,8 +36,8 @@ pub(super) fn name_leaders(broker: &Broker, context: &RequestContext, response: 
     }
 }
 
-/// Who leads a partition, by its replica here if there is one: that hears of a change a moment before the
-/// metadata are shown, and the client is answered because of it.
+/// Returns a partition's leader. The local replica takes precedence: it learns of a change shortly before the image is
+/// published, and that change is what triggers the response.
 fn leadership(broker: &Broker, id: Option<&Uuid>, name: &str, index: i32) -> Option<Leadership> {
     let topics = broker.replicas().topics();
     let here = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));
@@ -50,7 +50,7 @@ fn leadership(broker: &Broker, id: Option<&Uuid>, name: &str, index: i32) -> Opt
     Some(Leadership { leader: now.leader, epoch: now.leader_epoch })
 }
 
-/// The topic that a request of this version names, wherever its replicas are.
+/// Looks up a topic in the metadata by name or id, depending on the request version.
 pub(super) fn known<'a>(
     image: &'a MetadataImage,
     version: i16,

@@ -1,4 +1,4 @@
-//! Why one batch was refused, and how its producer is told.
+//! The error that a Produce response reports for a rejected batch.
 
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol_codec::records::{RecordError, RefusedRecord};
@@ -9,12 +9,12 @@ use crate::error_mapping::ToErrorCode;
 use crate::replication::Partition;
 use crate::replication::partition::NotUsable;
 
-/// Why one batch was refused.
+/// The reason that one batch was rejected.
 pub(super) struct Refusal {
     pub(super) code: ErrorCode,
     message: Option<String>,
     record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// -1: not told.
+    /// -1 if it is not reported.
     log_start_offset: i64,
 }
 
@@ -39,7 +39,7 @@ impl Refusal {
         Self { message: Some(message), ..self }
     }
 
-    /// Where the log starts is told as well, except with those errors where Kafka does not.
+    /// Adds the log start offset, except for the errors where Kafka omits it.
     pub(super) fn with_log_start(self, log: &Log) -> Self {
         let log_start_offset = match self.code {
             ErrorCode::MessageTooLarge
@@ -71,7 +71,7 @@ impl From<NotUsable> for Refusal {
     }
 }
 
-/// What a client did wrong it is told; what is wrong here goes to the log.
+/// Converts an append error for the client. Storage errors are also logged.
 pub(super) fn append_refused(partition: &Partition, error: &AppendError) -> Refusal {
     let code = error.error_code();
     if code == ErrorCode::KafkaStorageError {

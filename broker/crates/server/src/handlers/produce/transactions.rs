@@ -1,8 +1,7 @@
-//! The first batch of a transaction in a partition: it is appended once the coordinator says that the
-//! partition belongs to a transaction that goes on (KIP-890).
+//! Verifies the first batch of a transaction in a partition: it is appended only after the coordinator confirms that
+//! the partition belongs to an ongoing transaction (KIP-890).
 //!
-//! Until then nothing else of the connection starts, so that batches are appended in the order in which
-//! they came.
+//! No other request on the connection starts until then, so batches are appended in arrival order.
 
 use std::sync::Arc;
 
@@ -20,14 +19,14 @@ use crate::replication::Partition;
 use crate::replication::partition::NotUsable;
 use crate::transaction::verification::{ASKED_MAX, TransactionalApi, ask};
 
-/// Of Produce.
+/// The Produce versions that introduced the KIP-890 behaviors.
 pub(super) const VERSIONS: TransactionalApi =
     TransactionalApi { adds_from: 12, abortable_from: 11 };
 
-/// A batch that waits for what the coordinator says.
+/// A batch that awaits verification by the coordinator.
 #[derive(Debug)]
 pub(super) struct Unverified {
-    /// Which one of the request it is.
+    /// The index of the batch in the request.
     pub(super) number: usize,
     pub(super) partition: Arc<Partition>,
     pub(super) leader_epoch: i32,
@@ -43,7 +42,7 @@ impl Unverified {
 }
 
 impl Produce<'_> {
-    /// Asks for all batches that wait, and appends those that may be.
+    /// Verifies all waiting batches with the coordinator, and appends those that pass.
     pub(super) async fn verify(&mut self, transactional_id: StrBytes, response: &mut Response) {
         for _ in 0..ASKED_MAX {
             let waiting = std::mem::take(&mut self.unverified);
@@ -112,8 +111,8 @@ impl Produce<'_> {
         Refusal::from(error).with_message("Partition was not added to the transaction".into())
     }
 
-    /// The error as clients of this version know it. What passes is one that has them try again, without
-    /// looking for another leader.
+    /// Maps a verification error for this request version. Retriable errors become `NOT_ENOUGH_REPLICAS`, which makes
+    /// clients retry without a metadata refresh.
     fn not_verified(&self, error: ErrorCode) -> Refusal {
         match error {
             ErrorCode::ConcurrentTransactions if self.version >= VERSIONS.adds_from => error.into(),

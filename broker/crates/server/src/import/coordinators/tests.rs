@@ -1,4 +1,4 @@
-//! Records of the internal topics, as they decide about a take-over.
+//! Tests of how the import evaluates records of the internal topics.
 
 use consumer_offsets::{
     ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, GroupMetadataKey, GroupMetadataValue,

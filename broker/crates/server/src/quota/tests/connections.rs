@@ -1,4 +1,4 @@
-//! How fast connections may come.
+//! Tests of the connection creation rate limits.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ fn rates(overrides: &[&str]) -> ConnectionRates {
     ConnectionRates::new(Clock::new(), WINDOWS, config.connections.rates)
 }
 
-/// What becomes of so many connections at once: how many are served, how many refused, and for how long
-/// the last one waits.
+/// Opens `count` connections at once. Returns the number served, the number rejected, and the last delay in
+/// milliseconds.
 fn come(rates: &ConnectionRates, from: &str, to: &str, count: usize, now_ms: i64) -> [u128; 3] {
     let (from, to): (IpAddr, Arc<str>) = (from.parse().unwrap(), to.into());
     let mut result = [0, 0, 0];
@@ -43,13 +43,13 @@ fn connections_come_as_fast_as_configured() {
     let limits =
         ["max.connection.creation.rate=3", "listener.name.a.max.connection.creation.rate=2"];
     let rates = rates(&limits);
-    // In ten seconds 20, and each one more has to wait for half a second.
+    // The limit allows 20 connections in ten seconds, and each further one waits half a second.
     assert_eq!(come(&rates, BUSY, "A", 20, 0), [20, 0, 0]);
     assert_eq!(come(&rates, OTHER, "A", 1, 0), [0, 0, 500]);
-    // The brokers' own listener has a limit of its own, which is that of all.
+    // The inter-broker listener is metered separately, with the broker-wide limit.
     assert_eq!(come(&rates, BUSY, "B", 30, 0), [30, 0, 0]);
     assert_eq!(come(&rates, BUSY, "B", 1, 0), [0, 0, 333]);
-    // Nobody waits longer than a sample, whatever has come before.
+    // The delay never exceeds one sample.
     assert_eq!(come(&rates, OTHER, "A", 100, 0), [0, 0, 1000]);
     assert_eq!(come(&rates, OTHER, "A", 1, WINDOWS.memory_ms()), [1, 0, 0]);
 }
@@ -80,7 +80,7 @@ fn ipv6_addresses_share_a_limit_only_beyond_the_memory_bound() {
     }
     let further = (0..100).map(|host| come(&rates, &format!("2001:db8:1::b:{host:x}"), "A", 1, 0));
     assert_eq!(further.map(|[served, ..]| served).sum::<u128>(), 10);
-    // Others have no part in it, nor has one that an operator has named.
+    // Other networks and addresses with a specific quota are unaffected.
     assert_eq!(come(&rates, "2001:db8:1:1::1", "A", 11, 0), [10, 1, 0]);
     assert_eq!(come(&rates, own, "A", 21, 0), [20, 1, 0]);
 }

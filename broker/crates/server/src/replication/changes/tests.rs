@@ -1,4 +1,4 @@
-//! Each way to lose the lead, as the metadata shows it.
+//! Tests that the cause of each kind of leader change is inferred from the metadata.
 
 use controller::image::brokers::BrokerRegistration;
 use controller::image::record::{BrokerRegistrationChange, PartitionChange};
@@ -15,7 +15,7 @@ fn broker(id: i32, epoch: i64) -> MetadataRecord {
     MetadataRecord::RegisterBroker(BrokerRegistration { id, epoch, log_dirs, ..Default::default() })
 }
 
-/// Broker 2 leads a partition of which it is not the preferred leader.
+/// Returns an image in which broker 2 leads a partition without being its preferred leader.
 fn image() -> MetadataImage {
     let registration = PartitionRegistration {
         replicas: vec![1, 2, 3],
@@ -42,7 +42,7 @@ fn changed(change: BrokerRegistrationChange) -> MetadataRecord {
     })
 }
 
-/// Why `leader` leads after these records, as the log says it.
+/// Returns the logged cause for `leader` becoming the leader after `records`.
 fn cause(leader: i32, mut records: Vec<MetadataRecord>) -> String {
     let before = image();
     records.push(MetadataRecord::PartitionChange(PartitionChange {

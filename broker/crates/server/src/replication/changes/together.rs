@@ -1,4 +1,4 @@
-//! Log lines about partitions: one for each, or a single one where the same has happened to several at once.
+//! Logs partition changes, and groups identical simultaneous changes into one line.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,22 @@ use storage::TopicPartition;
 use tracing::Level;
 use tracing::field::debug;
 
-/// As many partitions are named where there are several.
+/// The number of example partitions in a grouped line.
 const NAMED_MAX: usize = 3;
 
-/// What has happened to one partition.
+/// A log entry for one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) level: Level,
-    /// The same words for all partitions to which the same has happened.
+    /// The message by which entries are grouped.
     pub(super) what: String,
-    /// The words if it has happened to this one only.
+    /// The message if the entry is logged alone.
     pub(super) alone: String,
     pub(super) partition: TopicPartition,
     pub(super) state: Option<State>,
 }
 
-/// How a partition is since then, if the words do not say it.
+/// The partition's new state, logged as fields if the message does not include it.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     pub(super) epoch: i32,
@@ -29,7 +29,7 @@ pub(super) struct State {
     pub(super) isr: Vec<i32>,
 }
 
-/// Says what has happened at one moment, the bad first.
+/// Logs simultaneous changes, the most severe first.
 pub(super) fn say(changes: impl IntoIterator<Item = Change>) {
     for same in by_what(changes) {
         match &same[..] {

@@ -1,8 +1,8 @@
-//! Leaders that may have died a moment ago.
+//! Tracks leaders that may have just failed.
 //!
-//! Clients of a leader whose process ends ask another broker at once who leads now. That one does not know
-//! it for some milliseconds, and whoever is sent back to the dead leader loses much more than those:
-//! librdkafka asks again a second later. So who asks meanwhile waits until it is decided.
+//! When a leader's process exits, its clients immediately request metadata from another broker, which takes a few
+//! milliseconds to learn of the new leader. Sending a client back to the dead leader costs far more: librdkafka retries
+//! only after a second. Metadata requests therefore wait until the controller has decided.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use controller::{ControllerHandle, MetadataImage};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// A leader that could not be reached for this long and was not replaced is named as before: nobody may
-/// be there to decide.
+/// How long requests wait for an unreachable leader to be replaced. It is bounded because no controller may be
+/// available.
 const DOUBT_MAX: Duration = Duration::from_secs(1);
 
-/// The leaders whose connections have ended, until they answer again.
+/// The leaders whose connections have failed and that have not responded since.
 #[derive(Debug)]
 pub struct Doubts(watch::Sender<BTreeMap<i32, Doubt>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Doubt {
-    /// Of the registration that is in doubt.
+    /// The epoch of the suspected registration.
     broker_epoch: i64,
     until: Instant,
 }
@@ -34,7 +34,7 @@ impl Default for Doubts {
 }
 
 impl Doubts {
-    /// The connection to a leader has ended.
+    /// Records that the connection to a leader has failed.
     pub(super) fn raise(&self, leader: i32, image: &MetadataImage) {
         let Some(broker) = image.brokers.get(leader) else { return };
         let doubt = Doubt { broker_epoch: broker.epoch, until: Instant::now() + DOUBT_MAX };
@@ -47,12 +47,12 @@ impl Doubts {
         });
     }
 
-    /// A leader has answered.
+    /// Records that a leader has responded.
     pub(super) fn dispel(&self, leader: i32) {
         self.0.send_if_modified(|doubts| doubts.remove(&leader).is_some());
     }
 
-    /// What is known of the cluster, once it is decided what becomes of the leaders in doubt.
+    /// Returns the metadata image once every suspected leader is fenced, has responded or has timed out.
     pub async fn settled(&self, controller: &ControllerHandle) -> Arc<MetadataImage> {
         let mut doubts = self.0.subscribe();
         loop {
@@ -65,13 +65,13 @@ impl Doubts {
                     _changed = doubts.changed() => {}
                 }
             };
-            // Then the next look finds that it is over.
+            // The next iteration detects a timeout.
             let _in_time = timeout_at(until, decided).await;
         }
     }
 }
 
-/// Until when it is waited for what becomes of brokers that count as alive.
+/// Returns the latest deadline among the suspected brokers that are still unfenced.
 fn open_until(doubts: &BTreeMap<i32, Doubt>, image: &MetadataImage) -> Option<Instant> {
     let is_open = |(id, doubt): &(&i32, &Doubt)| {
         let broker = image.brokers.get(**id);

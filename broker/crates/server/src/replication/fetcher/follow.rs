@@ -1,4 +1,4 @@
-//! What the answer of a leader does to one partition. Decided in [`crate::replication::follower`].
+//! Applies a leader's Fetch response to one partition. The decision logic is in [`crate::replication::follower`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,26 +14,26 @@ use super::session::Position;
 use crate::replication::Partition;
 use crate::replication::follower::{LeaderSays, OwnLog, Step, Wait, next_step};
 
-/// Before a partition is fetched again that cannot be written here.
+/// The backoff before fetching a partition again after a local write failure.
 pub(super) const REST: Duration = Duration::from_secs(1);
 
-/// What becomes of a partition after an answer.
+/// The fetcher's next action for a partition after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Followup {
-    /// The next fetch goes on where this one did.
+    /// The next fetch uses the same offset.
     UpToDate,
     GoOn,
     Pause(Duration),
-    /// Everything from this offset on is to go first.
+    /// The log must be truncated to this offset first.
     Truncate {
         to: i64,
     },
 }
 
-/// Where the next fetch of a partition begins.
+/// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
 pub(crate) fn position(partition: &Partition) -> Option<Position> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
-    // In this order: an end that is older than the epoch would not be the log's in that epoch.
+    // Read the epoch first: an end offset read earlier might not be valid in that epoch.
     let leader_epoch = partition.leadership().epoch;
     let end = log.log_end_offset();
     Some(Position {
@@ -45,7 +45,7 @@ pub(crate) fn position(partition: &Partition) -> Option<Position> {
 }
 
 impl Partition {
-    /// Does what the answer of the leader of `epoch` asks for.
+    /// Applies a response from the leader of `epoch`.
     pub(crate) fn follow(&self, epoch: i32, data: &PartitionData, now_ms: i64) -> Followup {
         let Some(log) = self.log() else { return Followup::Pause(REST) };
         let diverging = &data.diverging_epoch;
@@ -122,7 +122,7 @@ impl Partition {
     }
 }
 
-/// Records that were deleted on the leader go here too, once this replica knows them committed.
+/// Advances the log start offset to the leader's, once the local high watermark has reached it.
 fn follow_log_start(log: &Log, leaders: i64) {
     if leaders > log.log_start_offset()
         && leaders <= log.high_watermark()

@@ -1,7 +1,6 @@
-//! One fetcher: a connection to a leader, and the partitions that are fetched over it.
+//! One replica fetcher: a connection to a leader and the partitions fetched over it.
 //!
-//! A fetch names only what has changed since the last one; the leader answers as soon as one of the
-//! partitions has more.
+//! Each request lists only the changes since the previous one. The leader responds as soon as a partition has new data.
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
@@ -27,16 +26,16 @@ use crate::node::NodeContext;
 use crate::replication::Partition;
 use crate::replication::ReplicaManager;
 
-/// The version in which brokers of one release fetch from each other.
+/// The Fetch version used between brokers.
 const FETCH_VERSION: i16 = 17;
 
-/// An answer with more than this is appended where blocking is allowed.
+/// A response with more record bytes than this is appended in a blocking context.
 const APPEND_INLINE_MAX: usize = 256 << 10;
 
-/// How often a late answer has this broker look whether the leader's process is another one by now.
+/// How often a pending fetch checks whether the leader has restarted.
 const LATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Fetches from one leader, in one lane.
+/// Fetches the partitions of one lane from one leader.
 #[derive(Debug)]
 pub(super) struct Link {
     node: Arc<NodeContext>,
@@ -46,22 +45,22 @@ pub(super) struct Link {
     session: Session,
     followed: HashMap<Key, Followed>,
     client: Option<Client>,
-    /// In a row.
+    /// The number of consecutive failures.
     failures: u32,
 }
 
 #[derive(Debug)]
 struct Followed {
     partition: Arc<Partition>,
-    /// The leader epoch that the fetch names: an answer says nothing of the log of a later one.
+    /// The leader epoch sent in the fetch. The response does not apply to any later epoch.
     asked_in: i32,
-    /// The log start that the leader knows of: DeleteRecords waits for it there.
+    /// The log start offset last sent to the leader, where DeleteRecords waits for it.
     told_log_start: i64,
-    /// Not before; the leader could not serve it, or this broker not write it.
+    /// The partition is not fetched before this time, because of a leader error, a local error or throttling.
     paused_until: Option<Instant>,
 }
 
-/// Logs that are cut together when a whole answer has been looked at.
+/// Truncations that are applied together after a whole response has been processed.
 #[derive(Debug, Default)]
 struct Cuts {
     keys: HashMap<storage::TopicPartition, Key>,
@@ -69,7 +68,7 @@ struct Cuts {
 }
 
 impl Link {
-    /// Begins with every partition that belongs to this source now.
+    /// Creates a fetcher with all partitions that currently belong to it.
     pub(super) fn new(
         node: Arc<NodeContext>,
         replicas: Arc<ReplicaManager>,
@@ -90,7 +89,7 @@ impl Link {
         while !self.node.net.is_draining() {
             self.take_inbox();
             if self.followed.is_empty() {
-                // Nothing to keep a connection for.
+                // Close the connection while there is nothing to fetch.
                 self.client = None;
                 self.inbox.arrived.notified().await;
                 continue;
@@ -116,7 +115,7 @@ impl Link {
                     self.session.begin_anew(self.followed.keys().copied());
                 }
                 None => {
-                    // The leader may have forgotten everything, and may lead nothing any more.
+                    // The leader may have lost the session, and may no longer lead these partitions.
                     self.client = None;
                     let (fetchers, source) = (self.replicas.fetchers(), self.source);
                     self.followed.retain(|_, one| fetchers.source_of(&one.partition) == source);
@@ -134,7 +133,7 @@ impl Link {
         }
     }
 
-    /// Fetches the partition from now on if it belongs here, else no more.
+    /// Adds the partition if it belongs to this fetcher, and removes it otherwise.
     fn look_at(&mut self, key: Key, partition: Arc<Partition>) {
         let replicas = &self.replicas;
         if replicas.fetchers().source_of(&partition) == self.source && replicas.has(&partition) {
@@ -146,7 +145,7 @@ impl Link {
         }
     }
 
-    /// Waits longer after each failure, but no longer than until there is something new.
+    /// Backs off exponentially, but returns early if the inbox changes.
     async fn rest(&mut self) {
         let max = self.node.config().replication.replica_fetch_backoff_ms;
         let pause = backoff(self.failures, Duration::from_millis(max));
@@ -154,7 +153,7 @@ impl Link {
         let _ = timeout(pause, self.inbox.arrived.notified()).await;
     }
 
-    /// The connection, to where the leader is registered now.
+    /// Returns the client for the leader's currently registered address.
     fn client(&mut self) -> Option<Client> {
         let listener = self.node.config().listeners.inter_broker.clone();
         let image = self.node.image();
@@ -168,8 +167,7 @@ impl Link {
         self.client.clone()
     }
 
-    /// The leader's answer. None if there is none: the connection failed, nothing came in time, or the
-    /// process that was asked is no more.
+    /// Sends a fetch. Returns `None` if the connection fails, the request times out or the leader restarts.
     async fn ask(&self, client: &Client, request: &Request) -> Option<Response> {
         let leader = self.source.leader;
         let leaders_epoch = || self.node.image().brokers.get(leader).map(|broker| broker.epoch);
@@ -222,11 +220,11 @@ impl Link {
         Some(request)
     }
 
-    /// Has partitions fetched again whose pause is over. Returns how long the next pause lasts.
+    /// Resumes the partitions whose backoff has ended. Returns the time until the next one ends.
     fn end_pauses(&mut self, now: Instant) -> Option<Duration> {
         let mut next: Option<Duration> = None;
         for (key, followed) in &mut self.followed {
-            // Whoever fetches is waited for. What could not be written had better not be asked for.
+            // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
             if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
                 followed.paused_until = Some(now + REST);
                 self.session.touch(*key);
@@ -286,7 +284,7 @@ impl Link {
             return self.pause(key, REST);
         }
         if leadership.epoch != followed.asked_in {
-            // Another may have led in between, and this log have another end than was said.
+            // Another broker may have led in between, so the log may no longer end at the offset that was sent.
             self.session.touch(key);
             return;
         }
@@ -313,8 +311,7 @@ impl Link {
         }
     }
 
-    /// Cuts what has diverged, of all partitions at once: after a change of leader there may be
-    /// thousands.
+    /// Truncates all diverged logs in batches, because a leader change can affect thousands of partitions.
     fn truncate(&mut self, Cuts { keys, mut truncations }: Cuts) {
         while let Some(dir) = truncations.first().map(|first| first.log.dir().clone()) {
             let is_here = |one: &mut Truncation| Arc::ptr_eq(one.log.dir(), &dir);
@@ -378,7 +375,8 @@ fn limit(request: &mut Request, config: &ReplicationConfig) {
     }
 }
 
-/// Twice as long after each failure, up to `replica.fetch.backoff.ms`: most are over in a moment.
+/// Doubles the backoff after each failure, up to `replica.fetch.backoff.ms`. It starts low because most failures are
+/// brief.
 fn backoff(failures: u32, max: Duration) -> Duration {
     RETRY.saturating_mul(2_u32.saturating_pow(failures)).min(max)
 }

@@ -1,5 +1,4 @@
-//! A follower's side of an incremental fetch session (KIP-227): what the leader knows already is not
-//! said again.
+//! The follower's side of an incremental fetch session (KIP-227). Unchanged partitions are omitted from requests.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +8,7 @@ use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic
 use super::Key;
 use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
 
-/// Where a fetch of one partition begins.
+/// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) leader_epoch: i32,
@@ -18,33 +17,33 @@ pub(crate) struct Position {
     pub(crate) log_start_offset: i64,
 }
 
-/// What was said to the leader so far.
+/// The session state as it was sent to the leader.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    /// 0: there is none. Where the epoch is the first one, it is the one to be forgotten.
+    /// 0 if there is no session. With the initial epoch, this is the old session that the leader should close.
     id: i32,
     epoch: i32,
-    /// What the session holds.
+    /// The partitions in the session.
     known: HashSet<Key>,
-    /// What has to be looked at before the next fetch.
+    /// The partitions to re-examine before the next fetch.
     touched: HashSet<Key>,
 }
 
 impl Session {
-    /// Something about this partition may be new.
+    /// Marks a partition as possibly changed.
     pub(super) fn touch(&mut self, key: Key) {
         self.touched.insert(key);
     }
 
-    /// The leader may know nothing of this session any more: the next fetch names all of these.
+    /// Starts a new session, so that the next fetch lists all of these partitions.
     pub(super) fn begin_anew(&mut self, all: impl IntoIterator<Item = Key>) {
         self.epoch = INITIAL_EPOCH;
         self.known.clear();
         self.touched.extend(all);
     }
 
-    /// The next fetch; `None`: there is nothing to fetch. `position` says where a partition begins, or
-    /// that it is not to be fetched.
+    /// Builds the next request, or returns `None` if there is nothing to fetch. `position` returns `None` for a
+    /// partition that should not be fetched.
     pub(super) fn next_request(
         &mut self,
         position: impl Fn(&Key) -> Option<Position>,
@@ -61,7 +60,7 @@ impl Session {
             }
         }
         if self.known.is_empty() {
-            // The leader does not hear what it should forget, so it must not go on with this session.
+            // No request carries these removals to the leader, so the session cannot be continued.
             self.begin_anew([]);
             return None;
         }
@@ -88,7 +87,7 @@ impl Session {
         })
     }
 
-    /// The leader has answered, and keeps this session: 0 for none.
+    /// Handles the session id of a response, which is 0 if the leader keeps no session.
     pub(super) fn answered(&mut self, id: i32) {
         if id == 0 {
             let all = std::mem::take(&mut self.known);
@@ -120,7 +119,7 @@ mod tests {
     const POSITION: Position =
         Position { leader_epoch: 1, offset: 0, last_fetched_epoch: -1, log_start_offset: 0 };
 
-    /// Else the leader would answer at once, again and again, with what is wrong with the old one.
+    /// Otherwise the leader would keep responding immediately with an error for the removed partition.
     #[test]
     fn what_was_not_said_to_be_forgotten_is_not_in_the_next_session() {
         let (old, new) = ((Uuid::from_bytes([1; 16]), 0), (Uuid::from_bytes([2; 16]), 0));

@@ -1,4 +1,4 @@
-//! Answers that followers get, and what they do: Kafka's known replication bugs by name.
+//! Tests of the follower's decisions, including Kafka's known replication bugs by KIP.
 
 use protocol_codec::ErrorCode;
 use storage::log::leader_epoch_cache::{EpochEndOffset, LeaderEpochCache};
@@ -8,7 +8,7 @@ use super::*;
 const NOTHING: LeaderSays =
     LeaderSays { error: ErrorCode::None, diverging: None, log_start_offset: 0, high_watermark: 5 };
 
-/// What a follower does whose epochs begin at these offsets.
+/// Returns the action of a follower whose epochs start at these offsets.
 fn step(says: LeaderSays, (start, end): (i64, i64), epochs: &[(i32, i64)]) -> Step {
     let mut cache = LeaderEpochCache::new();
     for (epoch, start) in epochs {
@@ -27,8 +27,8 @@ fn records_are_appended_with_the_leaders_offsets() {
     assert_eq!(step(NOTHING, (0, 8), &[(1, 0)]), expected);
 }
 
-/// KIP-101: a follower that was started anew had cut to its high watermark, which is behind what is
-/// committed. It keeps everything while the leader does not contradict.
+/// KIP-101: a restarted follower used to truncate to its high watermark, which lags the committed offset. It must keep
+/// all records unless the leader reports divergence.
 #[test]
 fn nothing_is_cut_to_the_high_watermark() {
     let behind = LeaderSays { high_watermark: 2, ..NOTHING };
@@ -36,14 +36,13 @@ fn nothing_is_cut_to_the_high_watermark() {
     assert_eq!(step(behind, (0, 8), &[(1, 0)]), expected);
 }
 
-/// KIP-101: the leader ended the follower's epoch earlier.
+/// KIP-101: the follower's last epoch ends earlier on the leader.
 #[test]
 fn what_the_leader_never_had_is_cut() {
     assert_eq!(step(parted(1, 6), (0, 8), &[(0, 0), (1, 4)]), Step::Truncate { to: 6 });
 }
 
-/// KIP-279: after two fast changes of leader the follower has epoch 2, of which the leader knows
-/// nothing, and the leader names epoch 1, of which the follower knows nothing.
+/// KIP-279: after two quick leader changes, only the follower has epoch 2 and only the leader has epoch 1.
 #[test]
 fn epochs_that_only_one_side_knows_take_more_rounds() {
     assert_eq!(step(parted(1, 7), (0, 9), &[(0, 0), (2, 5)]), Step::Truncate { to: 5 });

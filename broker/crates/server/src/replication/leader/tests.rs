@@ -1,11 +1,11 @@
-//! Leaders and their followers, scenario by scenario. Broker 0 leads, 1 and 2 follow.
+//! Scenario tests for the leader's ISR and high watermark logic. Broker 0 leads, and brokers 1 and 2 follow.
 
 use super::*;
 
 const LAG_MAX_MS: i64 = 10_000;
 const REPLICAS: [i32; 3] = [0, 1, 2];
 
-/// A leader whose log had 10 records when it took over at time 0.
+/// A leader that was elected at time 0 with 10 records in its log.
 struct Scene {
     leader: LeaderState,
     log: LeaderLog,
@@ -70,7 +70,7 @@ fn alone_only_the_own_disk_counts() {
     assert_eq!(scene.committed(1), Committed::Alone { limit: i64::MAX });
 }
 
-/// KIP-966, last replica standing: what one of three has alone is not committed.
+/// KIP-966, last replica standing: records that only one of three replicas has are not committed.
 #[test]
 fn below_min_isr_the_high_watermark_stands_still() {
     let mut scene = Scene::with_isr(&[0]);
@@ -88,7 +88,7 @@ fn below_min_isr_the_high_watermark_stands_still() {
     );
 }
 
-/// The controller has other settings than this broker, or knows of a change before it.
+/// The controller may have a different config than this broker, or see a config change earlier.
 #[test]
 fn the_high_watermark_stands_still_while_others_are_eligible() {
     let mut scene = Scene::with_isr(&[0, 1]);
@@ -114,7 +114,7 @@ fn a_sole_isr_member_fsyncs_before_it_asks_to_clear_the_elr() {
     assert_eq!((scene.leader.flush_target(scene.log, 1), scene.proposed(2)), (None, None));
 }
 
-/// apache/kafka#23024: the high watermark stands still, so to have reached it says little.
+/// apache/kafka#23024: the high watermark is not advancing, so reaching it does not mean being caught up.
 #[test]
 fn below_min_isr_a_follower_joins_at_the_end_only() {
     let mut scene = Scene::with_isr(&[0]);
@@ -126,7 +126,7 @@ fn below_min_isr_a_follower_joins_at_the_end_only() {
     assert_eq!(scene.proposed(2), Some(vec![0, 1]));
 }
 
-/// A busy leader has always more than was just fetched: it waits for who keeps up.
+/// A busy leader is always ahead of the last fetch, so it waits for a caught-up follower.
 #[test]
 fn a_follower_joins_a_leader_that_never_rests() {
     let mut scene = Scene::with_isr(&[0]);
@@ -151,7 +151,7 @@ fn a_frozen_newcomer_does_not_stop_the_partition() {
     assert_eq!(scene.committed(2 + JOIN_WAIT_MS), Committed::Alone { limit: i64::MAX });
 }
 
-/// A killed broker had everything a moment ago and was fenced since: it does not come back by that.
+/// A killed broker was caught up just before it was fenced. That must not bring it back into the ISR.
 #[test]
 fn who_has_just_left_the_isr_is_not_waited_for() {
     let mut scene = Scene::with_isr(&[0, 1, 2]);
@@ -167,7 +167,7 @@ fn who_has_just_left_the_isr_is_not_waited_for() {
     assert_eq!(scene.proposed(4), Some(vec![0, 1, 2]), "its next fetch counts");
 }
 
-/// Nobody joins with less than earlier leaders had written, whatever the high watermark says.
+/// A follower must have all records of earlier epochs, regardless of the high watermark.
 #[test]
 fn nobody_joins_before_the_start_of_the_epoch() {
     let mut scene = Scene::with_isr(&[0]);
@@ -183,11 +183,11 @@ fn a_proposal_whose_answer_was_lost_may_have_been_taken() {
     assert_eq!(scene.proposed(1), Some(vec![0, 1]));
     scene.leader.answered(1, Answer::Lost, 2);
     scene.log.end = 20;
-    // Long after the follower was seen last.
+    // Long after the follower's last fetch.
     let later = LAG_MAX_MS;
     assert_eq!(scene.committed(later), Committed::Alone { limit: 10 });
     assert_eq!(scene.proposed(later), Some(vec![0, 1]), "the same proposal is retried");
-    // The controller has it: only the metadata ends the wait.
+    // The controller has applied it, so only a metadata update ends the wait.
     scene.leader.answered(1, Answer::Outdated, later);
     assert_eq!(scene.committed(later), Committed::Alone { limit: 10 });
     scene.confirm(2, &[0], later);
@@ -213,11 +213,11 @@ fn who_lags_for_too_long_is_out() {
     scene.fetch(2, 12, 6_000);
     assert_eq!(scene.proposed(LAG_MAX_MS), None);
     assert_eq!(scene.proposed(LAG_MAX_MS + 1), Some(vec![0, 1]));
-    // Until it is known to be out it is waited for.
+    // The high watermark waits for the follower until its removal is confirmed.
     assert_eq!(scene.committed(LAG_MAX_MS + 1), Committed::UpTo(12));
 }
 
-/// apache/fluss#3698: a new leader has not been waiting since the time of the old one.
+/// apache/fluss#3698: a new leader must not count lag from before its election.
 #[test]
 fn lag_counts_from_the_takeover() {
     let registered = registered(1, &REPLICAS, &[]);
@@ -248,7 +248,7 @@ fn only_a_silent_replica_that_could_be_elected_is_a_lost_successor() {
     assert!(scene.leader.has_lost_successor(9_000));
 }
 
-/// KIP-903: a late fetch of a process that has died says nothing of the log that is there now.
+/// KIP-903: a late fetch from a dead process does not describe the follower's current log.
 #[test]
 fn a_fetch_of_an_old_incarnation_does_not_count() {
     let mut scene = Scene::with_isr(&[0]);
@@ -259,7 +259,7 @@ fn a_fetch_of_an_old_incarnation_does_not_count() {
     assert_eq!(scene.fetch_as((5, 7), 20, 2), Err(FetchRefused::NotAReplica));
 }
 
-/// Another one would fall behind with the consumer, which would be sent to it again and again.
+/// A lagging replica would delay the consumer, which would be redirected to it repeatedly.
 #[test]
 fn consumers_are_sent_only_to_in_sync_replicas_that_can_go_on() {
     let mut scene = Scene::with_isr(&[0, 1]);

@@ -1,18 +1,18 @@
-//! What a leader can tell of its followers to those who ask: nothing here changes anything.
+//! Read-only queries on the leader's state.
 
 use super::{Follower, LeaderState};
 
-/// A follower that has what a reader wants.
+/// A follower that can serve a consumer's fetch offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadableReplica {
     pub broker_id: i32,
     pub end: i64,
-    /// When it last had everything.
+    /// The last time at which the follower was caught up.
     pub caught_up_ms: i64,
 }
 
 impl LeaderState {
-    /// Up to where a follower is known to have everything, for those who look at the lag.
+    /// Returns a follower's log end offset, if it is known.
     pub fn follower_end(&self, broker_id: i32) -> Option<i64> {
         let follower = self.followers.iter().find(|follower| follower.id == broker_id)?;
         (follower.end >= 0).then_some(follower.end)
@@ -25,20 +25,19 @@ impl LeaderState {
         self.followers.iter().filter(is_electable).any(|one| one.fetched_ms < since_ms)
     }
 
-    /// Whether the metadata counts a broker in.
+    /// Returns whether a broker is in the ISR according to the metadata.
     pub fn is_in_sync(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id)
     }
 
-    /// Where the logs of all in-sync followers have begun at least; -1: of one nothing is known. None
-    /// without followers in sync.
+    /// Returns the lowest log start offset of the in-sync followers: -1 if one is unknown, `None` if there are none.
     pub fn low_watermark(&self) -> Option<i64> {
         let in_sync = self.followers.iter().filter(|one| self.isr.contains(&one.id));
         in_sync.map(|one| one.log_start).min()
     }
 
-    /// The followers from which a consumer could go on at `offset`. Only those in sync: another would
-    /// fall behind with the consumer, which would be sent to it again and again.
+    /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
+    /// be redirected to it repeatedly.
     pub fn readable_from(&self, offset: i64) -> impl Iterator<Item = ReadableReplica> {
         let has_it = move |one: &&Follower| (one.log_start..=one.end).contains(&offset);
         let in_sync = self.followers.iter().filter(|one| self.isr.contains(&one.id));

@@ -1,5 +1,5 @@
-//! The leader's side of replication: followers fetch, the log is told what is committed, the
-//! controller is asked for another ISR. What follows from what is decided in [`crate::replication::leader`].
+//! The leader's side of replication: records follower fetches, advances the high watermark and proposes ISR changes.
+//! The decision logic is in [`crate::replication::leader`].
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::replication::leader::{
 };
 
 impl Partition {
-    /// This broker leads from here on, alone or with followers to look after.
+    /// Initializes the leader state, for a partition with or without followers.
     pub(super) fn watch_followers(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
         if registration.replicas.len() <= 1 {
@@ -34,7 +34,7 @@ impl Partition {
         ));
     }
 
-    /// The same leader leads on, and replicas or ISR may be others.
+    /// Applies a replica or ISR change within the same leader epoch.
     pub(super) fn follow_registration(
         &self,
         registration: &PartitionRegistration,
@@ -58,7 +58,10 @@ impl Partition {
         }
     }
 
-    /// A follower has fetched, and its log agrees with this one up to where it goes on.
+    /// Records a fetch from a follower whose log matches this one up to the fetch offset.
+    ///
+    /// # Errors
+    /// The broker is not a replica, or its epoch is stale.
     pub fn follower_fetched(
         self: &Arc<Self>,
         log: &Log,
@@ -80,20 +83,20 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether a follower of this leader is in sync.
+    /// Returns whether a follower of this leader is in the ISR.
     pub fn is_in_sync(&self, broker_id: i32) -> bool {
         self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))
     }
 
-    /// Where the logs of all in-sync replicas have begun at least: what lies before is gone for good,
-    /// whoever leads next. `log` is this partition's.
+    /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
+    /// must be this partition's log.
     pub fn low_watermark(&self, log: &Log) -> i64 {
         let followers = self.followers.lock().as_ref().and_then(LeaderState::low_watermark);
         followers.unwrap_or(i64::MAX).min(log.log_start_offset())
     }
 
-    /// Tells the log what is committed, and has the controller asked if the ISR should change. To be
-    /// called when anything may have changed, and from time to time.
+    /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change, and
+    /// periodically.
     pub fn look_at_followers(self: &Arc<Self>) {
         // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
         // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
@@ -127,31 +130,30 @@ impl Partition {
             // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
             return;
         }
-        // Read anew: until it was told to wait, the high watermark may have passed a newcomer.
+        // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
         let Some(proposal) = state.propose(offsets(log), now_ms) else { return };
         drop(followers);
         self.shared.isr_changes.push(self.clone(), proposal);
     }
 
-    /// Whether this leader cannot tell yet what the latest committed offset is (KIP-207).
+    /// Returns whether this leader cannot determine the latest committed offset yet (KIP-207).
     pub fn is_behind_epoch(&self, log: &Log) -> bool {
         self.has_followers()
             && self
                 .followers
                 .lock()
                 .as_ref()
-                // Who does not lead any more cannot know either.
+                // A broker that is no longer the leader cannot determine it either.
                 .is_none_or(|state| state.is_behind_epoch(log.high_watermark()))
     }
 
-    /// The followers from which a consumer could go on at `offset`, see
-    /// [`LeaderState::readable_from`]. None if this broker does not lead.
+    /// Returns the followers that can serve `offset` ([`LeaderState::readable_from`]). Empty unless this broker leads.
     pub fn readable_from(&self, offset: i64) -> Vec<ReadableReplica> {
         let followers = self.followers.lock();
         followers.as_ref().map_or_else(Vec::new, |state| state.readable_from(offset).collect())
     }
 
-    /// The controller has answered a proposal.
+    /// Handles the controller's response to an ISR proposal.
     pub fn isr_answered(self: &Arc<Self>, partition_epoch: i32, answer: Answer) {
         let now_ms = self.shared.clock.monotonic_ms();
         if let Some(state) = &mut *self.followers.lock() {
@@ -172,7 +174,7 @@ fn registered(registration: &PartitionRegistration) -> Registered<'_> {
 }
 
 fn offsets(log: &Log) -> LeaderLog {
-    // Two reads: the end may be older than the high watermark, and is never before it.
+    // The two reads are not atomic, so make sure that the end offset is not below the high watermark.
     let high_watermark = log.high_watermark();
     LeaderLog { end: log.log_end_offset().max(high_watermark), high_watermark }
 }

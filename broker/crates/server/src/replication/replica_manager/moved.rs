@@ -1,4 +1,4 @@
-//! Replicas that were deleted or moved to other brokers while this one was down.
+//! Deletes the logs of replicas that were deleted or reassigned while this broker was down.
 
 use controller::MetadataImage;
 use protocol_codec::Uuid;
@@ -7,7 +7,7 @@ use storage::TopicPartition;
 use super::ReplicaManager;
 
 impl ReplicaManager {
-    /// Whether the metadata says that this very process serves. Before, it may tell of the past.
+    /// Returns whether the image shows this process as registered and unfenced. Until then the image may be stale.
     pub fn is_serving(&self, image: &MetadataImage) -> bool {
         let own = image.brokers.get(self.shared.node_id);
         own.is_some_and(|own| !own.fenced && own.epoch == self.shared.epoch.get())
@@ -27,13 +27,13 @@ impl ReplicaManager {
         }
     }
 
-    /// Deletes the logs of replicas that others have now, as a running broker does at once. To be called on
-    /// the metadata publisher's thread, as all that makes logs, and not before [`Self::is_serving`]: the
-    /// replica may have come back since. Logs of topics that the metadata does not know are kept: it may be
-    /// the wrong one. So are all where the cluster has gone on once from what one voter knew: that may be
-    /// older than the move by which this replica came here.
+    /// Deletes the logs of replicas that were reassigned to other brokers. Must be called on the metadata publisher's
+    /// thread, and only after [`Self::is_serving`], because the replica may have been reassigned back.
+    ///
+    /// Logs of unknown topics are kept, because the metadata may be wrong. All logs are kept after an unsafe recovery
+    /// from a single voter, whose metadata may predate the reassignment to this broker.
     pub fn delete_moved(&self, image: &MetadataImage, now_ms: i64) {
-        // The first image of a broker that is no controller may have been out of date.
+        // The first image of a broker-only node may have been stale.
         self.delete_logs_of_deleted_topics(image, now_ms);
         let is_elsewhere = |partition: &TopicPartition, id: Option<Uuid>| {
             let topic = id.and_then(|id| image.topics.by_id(&id));

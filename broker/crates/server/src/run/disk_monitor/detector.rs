@@ -16,7 +16,7 @@ const SUSPECT_SAMPLES: u32 = 4;
 /// election and for the clients' retries.
 const PROBE_SAMPLES: u32 = 12;
 
-/// What the monitor observed at one sample.
+/// The monitor's observations at one sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     /// A call that was in flight at the previous sample still is.
@@ -25,7 +25,7 @@ pub(super) struct Sample {
     pub(super) is_hung: bool,
 }
 
-/// What the monitor must do next.
+/// The monitor's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Probe,

@@ -1,7 +1,7 @@
-//! Groups of all kinds in `/metrics`: how many there are, and how far each has read.
+//! Group metrics for `/metrics`: the number of groups of each kind, and their offsets and lag.
 //!
-//! Coordinators say it, so it is known of groups that nobody is in too: then it matters most. A share group has one for
-//! each partition; so what it has left in a topic is the sum of what all brokers say.
+//! Coordinators report these, so they also cover empty groups, where lag matters most. A share group has a coordinator
+//! per partition, so its lag for a topic is the sum over all brokers.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -17,18 +17,18 @@ use protocol_codec::{StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::metrics::{kafka, shares};
 
-/// How far a group is in a topic.
+/// A group's offsets in one topic.
 struct Progress {
     group: String,
     topic: String,
     partitions: Vec<Reached>,
 }
 
-/// How far it is in a partition.
+/// A group's offset in one partition.
 struct Reached {
     partition: i32,
     committed_offset: i64,
-    /// Records behind that offset that a share group is done with.
+    /// The number of records after that offset that a share group has completed.
     done: i64,
 }
 
@@ -52,7 +52,7 @@ pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
             }
         }));
     });
-    // What is behind them is read from the logs, which no group is to wait for.
+    // Computing the lag reads the logs, so it is done outside the coordinator to avoid blocking groups.
     for one in &progress {
         lag(broker, one, out);
     }

@@ -33,7 +33,7 @@ const BACKOFF_MAX_MS: usize = 400;
 /// `max.in.flight.requests.per.connection`.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// A transactional producer gives up on a request after this many attempts.
+/// A transactional producer abandons a request after this many attempts.
 const ATTEMPTS_MAX: usize = 12;
 
 /// Starts the clients that run while faults happen.
@@ -95,7 +95,7 @@ impl Client {
         client
     }
 
-    /// Asks a random broker for the leader, and ignores an older leader epoch (KIP-320).
+    /// Gets the leader from a random broker's metadata, and ignores an older leader epoch (KIP-320).
     fn refresh(&mut self, partition: usize) {
         let broker = self.world.serving(self.world.below(self.world.scenario.nodes));
         let Some(image) = broker.map(|broker| broker.image()) else { return };
@@ -234,8 +234,8 @@ impl TransactionalProducer {
         let is_version_2 = world.scenario.has_epoch_per_transaction;
         let version =
             if is_version_2 { TransactionVersion(2) } else { TransactionVersion::default() };
-        // Version 1 cannot tell a client's late request from one of its next transaction (KAFKA-17754).
-        // Requests between brokers are late in both versions.
+        // Version 1 cannot distinguish a client's late request from one of its next transaction (KAFKA-17754). Requests
+        // between brokers are late in both versions.
         Self {
             client: Client::new(world, is_version_2),
             version,

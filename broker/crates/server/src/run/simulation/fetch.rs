@@ -1,7 +1,7 @@
 //! Replica fetches: one partition per request, without fetch sessions.
 //!
-//! The product code decides the fetch position, divergence, what a fetch commits and what a response does to the
-//! follower's log. Only the loops around those decisions are written here.
+//! The product code decides the fetch position, divergence, the commit offset and the changes to the follower's log.
+//! Only the loops around those decisions are written here.
 
 use std::rc::Rc;
 use std::sync::Arc;

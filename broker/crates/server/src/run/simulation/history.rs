@@ -1,4 +1,4 @@
-//! What the clients observed, and the checks of it against the logs after the cluster has recovered.
+//! The operations that the clients observed, and their checks against the logs after the cluster has recovered.
 //!
 //! - Every acknowledged value is at its acknowledged offset.
 //! - No value is in a log twice, and the values of each producer are in the order in which it sent them.
@@ -148,7 +148,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks the replicas of a data partition, and returns what `read_committed` gets from them.
+    /// Checks the replicas of a data partition, and returns their `read_committed` values.
     fn check_partition(&self, partition: usize) -> Result<Vec<u64>, String> {
         let image = self.controller.image();
         let replicas = registration(&image, partition).unwrap().replicas.iter();

@@ -7,9 +7,9 @@
 //!
 //! A batch is exempt in two cases only:
 //!
-//! 1. Two machines have lost that very batch, by a power cut before its fsync or with their disks.
-//! 2. The only member of the ISR and the ELRs has lost its disk, and no other machine had the batch. If that member
-//!    is restored from a backup, copies outside the ISR do not count: it looks as if it had only restarted.
+//! 1. Two machines have lost that very batch, by a power failure before its fsync or with their disks.
+//! 2. The only member of the ISR and the ELRs has lost its disk, and no other machine had the batch. If that member is
+//!    restored from a backup, copies outside the ISR do not count: it looks as if it had only restarted.
 //!
 //! A loss stops counting once the batch is replicated again: the machine has registered again, the ISR has
 //! at least two members, and all of them have the batch.
@@ -216,7 +216,7 @@ impl World {
         }
     }
 
-    /// Returns what a machine holds now, on its disk or in its page cache.
+    /// Returns the batches that a machine holds now, on its disk or in its page cache.
     pub(super) fn contents(&self, node: usize) -> Contents {
         std::array::from_fn(|partition| self.batches_on(node, partition))
     }
@@ -231,7 +231,7 @@ impl World {
         log.map_or_else(Vec::new, |log| read(&log, 0, log.log_end_offset()))
     }
 
-    /// Records which batches a fault has taken from `node`. `before` is what the node held until the fault.
+    /// Records which batches a fault has removed from `node`. `before` is the node's contents before the fault.
     pub(super) fn note_loss(&self, node: usize, how: Stop, before: &Contents) {
         let incarnation = self.machines[node].borrow().process.as_ref().unwrap().incarnation;
         for (partition, before) in before.iter().enumerate() {

@@ -21,7 +21,7 @@ use super::world::{DATA_PARTITIONS, World, name};
 
 const LOG_DIR: &str = "/data";
 
-/// How a broker process ends, and what happens to its disk.
+/// The way in which a broker process ends, and the effect on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     /// SIGTERM: the broker hands over its leaderships and closes its logs.
@@ -144,7 +144,7 @@ impl World {
         if how.loses_data() {
             let before = self.contents(node);
             self.damage_disk(node, how);
-            // The logs are recovered now, so that the ledger knows the loss while the node is away.
+            // The logs are recovered now, so that the ledger records the loss while the node is down.
             self.boot(node, downtime);
             return self.note_loss(node, how, &before);
         }

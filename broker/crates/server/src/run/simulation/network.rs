@@ -48,7 +48,7 @@ pub(super) struct Route {
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) timeout: Duration,
-    /// The request may be duplicated, and may arrive after the caller has given up.
+    /// The request may be duplicated, and may arrive after the caller has timed out.
     pub(super) may_be_late: bool,
     /// Every third request is duplicated. This is for rare requests, which few message faults would hit.
     pub(super) is_often_duplicated: bool,

@@ -298,7 +298,7 @@ impl World {
         self.after_step(process);
     }
 
-    /// Makes the image at `index` the broker's metadata, in the same steps as `run/follow.rs`.
+    /// Makes the image at `index` the broker's metadata, in the same steps as `run/metadata_listener.rs`.
     pub(super) fn apply_metadata(&self, process: &Process, index: usize) {
         let image = self.controller.image_at(index);
         let delta = MetadataDelta::between(&process.image(), &image);
@@ -353,7 +353,7 @@ impl World {
         }
     }
 
-    /// Does the periodic work. `ReplicaManager::watch_followers` would visit the partitions in a random order.
+    /// Does the periodic work. `ReplicaManager::run_isr_checks` would visit the partitions in a random order.
     async fn tick(self: Rc<Self>, process: Rc<Process>) {
         loop {
             sleep(TICK_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! The coordinator log of `Defect::AnswersUnwritten`.
+//! The coordinator log of `Defect::RespondsBeforeCommit`.
 
 use broker_coordinator::runtime::log::{AppendDone, CoordinatorLog, ReplayError, Write};
 use bytes::Bytes;

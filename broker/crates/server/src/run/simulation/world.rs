@@ -54,7 +54,7 @@ pub(super) struct Scenario {
     pub(super) min_isr: [usize; NODES_MAX + 1],
     /// The share of messages that are late, lost or duplicated, in thousandths.
     pub(super) message_faults: usize,
-    /// The maximum number of power cuts and lost disks.
+    /// The maximum number of power failures and lost disks.
     pub(super) data_losses_max: usize,
     pub(super) has_small_segments: bool,
     /// The transactional producers use transaction version 2 (KIP-890).
@@ -63,7 +63,7 @@ pub(super) struct Scenario {
     pub(super) has_few_epochs: bool,
 }
 
-/// What a successful run did.
+/// The statistics of a successful run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) acknowledged: usize,

@@ -109,7 +109,7 @@ impl World {
         Err(ErrorCode::ConcurrentTransactions)
     }
 
-    /// Asks the coordinator whether the partition belongs to the producer's transaction (KIP-890).
+    /// Verifies with the coordinator that the partition belongs to the producer's transaction (KIP-890).
     async fn verify(
         self: &Rc<Self>,
         process: &Process,
@@ -135,10 +135,10 @@ impl World {
         }
     }
 
-    /// Writes the markers that the broker's transaction coordinator orders.
+    /// Writes the markers that the broker's transaction coordinator requests.
     pub(super) async fn send_markers(self: Rc<Self>, process: Rc<Process>) {
         loop {
-            // One order at a time, as `markers::turns` ensures for each transactional ID.
+            // One at a time, as `markers::turns` ensures for each transactional ID.
             for ordered in process.transactions.orders().await {
                 self.end_transaction(&process, ordered).await;
             }

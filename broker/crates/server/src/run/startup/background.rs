@@ -1,4 +1,5 @@
-//! What runs beside the requests, and follows dynamic changes of its settings.
+//! Creates the replica manager and the coordinators, starts the background tasks, and subscribes them to dynamic config
+//! changes.
 
 use std::sync::Arc;
 use std::thread;
@@ -48,7 +49,7 @@ pub(in crate::run) fn replica_manager(
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
 }
 
-/// Those of groups, of transactions and of share groups.
+/// Creates the group, transaction and share coordinators.
 pub(super) fn coordinators(
     config: &Arc<LiveConfig>,
     replicas: &Arc<ReplicaManager>,
@@ -69,7 +70,7 @@ pub(super) fn coordinators(
     )
 }
 
-/// Has the controller told, from now on, in which directory each replica lies.
+/// Starts the task that reports the log directory of each replica to the controller.
 pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     let (broker, controller) = (broker.clone(), broker.controller().clone());
     tokio::spawn(async move {
@@ -86,13 +87,13 @@ pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
-/// Has ids for new producers ready from now on.
+/// Starts the task that prefetches blocks of producer IDs.
 pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
     let broker = broker.clone();
     tokio::spawn(async move { broker.producer_ids().keep_reserve().await });
 }
 
-/// Follows other brokers from now on, and looks after those that follow this one.
+/// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
 pub(super) fn replicate(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
     let (asking, controller, own) = (broker.clone(), broker.controller().clone(), epoch.clone());
     tokio::spawn(async move {
@@ -104,7 +105,7 @@ pub(super) fn replicate(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
     tokio::spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
 }
 
-/// Has the listeners follow changes of their keys and certificates: of the settings at once, and of files soon.
+/// Reloads the listeners' keys and certificates: immediately on a config change, and periodically from their files.
 pub(super) fn follow_certificates(broker: &Arc<Broker>) {
     let (tls, config) = (broker.tls(), broker.live_config());
     let following = Arc::downgrade(tls);
@@ -116,7 +117,7 @@ pub(super) fn follow_certificates(broker: &Arc<Broker>) {
     tokio::spawn(NodeTls::watch(Arc::downgrade(tls), Arc::downgrade(config), broker.clock()));
 }
 
-/// Removes delegation tokens whose time is over, from time to time.
+/// Periodically removes expired delegation tokens.
 pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
     loop {
         let interval = broker.config().sasl.delegation_tokens.check_interval;
@@ -130,10 +131,10 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
     }
 }
 
-/// Has the network and the logs follow dynamic changes of their settings.
+/// Applies dynamic config changes to the network layer, the logs and the replica fetchers.
 pub(super) fn follow_settings(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
     let producers = |config: &BrokerConfig| config.producers.producer_id_expiration_ms;
-    // The logs were opened before the metadata could be read.
+    // The logs were opened before the dynamic configs in the metadata were available.
     logs.set_producer_id_expiration_ms(producers(&broker.config()));
     let fetchers = |config: &BrokerConfig| config.replication.num_replica_fetchers;
     broker.replicas().set_fetchers(fetchers(&broker.config()));
@@ -159,7 +160,7 @@ fn follow_connections(broker: &Broker, config: &BrokerConfig) {
     broker.quotas().connections.configure(config.connections.rates.clone());
 }
 
-/// The broker's clock, for the cleaners.
+/// Adapts the broker's clock for the log cleaner.
 struct CleanerTime(Clock);
 
 impl CleanerClock for CleanerTime {
@@ -172,7 +173,7 @@ impl CleanerClock for CleanerTime {
     }
 }
 
-/// Starts compaction, and has it follow dynamic changes of its settings.
+/// Starts the log cleaner and restarts it when its dynamic configs change.
 pub(super) fn start_cleaner(
     broker: &Arc<Broker>,
     logs: &Arc<LogManager>,
@@ -188,7 +189,7 @@ pub(super) fn start_cleaner(
             return;
         }
         let (logs, clock, settings) = (logs.clone(), Arc::clone(&clock), Arc::clone(&settings));
-        // It waits for the threads, and the metadata must not wait for it.
+        // Reconfiguring waits for the cleaner threads, which must not block the metadata publisher.
         let followed =
             thread::Builder::new().name("log-cleaner-settings".to_owned()).spawn(move || {
                 let Some(logs) = logs.upgrade() else { return };

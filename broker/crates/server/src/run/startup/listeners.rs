@@ -1,4 +1,4 @@
-//! The sockets of a starting node.
+//! Binds and opens the listeners of a starting node.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,14 +20,14 @@ use crate::net::listener::{BoundListener, Listener};
 use crate::net::open_connections::OpenConnections;
 use crate::run::StartError;
 
-/// The sockets of a node that does not serve yet.
+/// The bound listeners of a node that is not serving yet.
 #[derive(Debug)]
 pub(super) struct Sockets {
-    /// Where clients find this broker.
+    /// The advertised endpoints of this broker.
     pub(super) endpoints: Vec<BrokerEndpoint>,
-    /// For clients, who are refused until this node serves.
+    /// Client listeners that are bound but refuse connections until the node serves.
     refusing: Vec<BoundListener>,
-    /// The same of a broker that is no controller: it says there that it lives.
+    /// The client listeners of a broker-only node. They accept connections early, for health checks.
     waiting: Vec<Listener>,
     of_quorum: Vec<Listener>,
     authenticator: Arc<Authenticator>,
@@ -54,12 +54,12 @@ impl Sockets {
         Ok(Self { endpoints, refusing, waiting, of_quorum, authenticator, logins })
     }
 
-    /// Where this node says that it lives before it serves.
+    /// Returns the listeners that respond to health checks and handshakes during startup.
     pub(super) fn answering(&self) -> &[Listener] {
         if self.waiting.is_empty() { &self.of_quorum } else { &self.waiting }
     }
 
-    /// Lets the other nodes of the quorum in.
+    /// Starts serving the controller listeners.
     pub(super) fn serve_quorum(&mut self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         std::mem::take(&mut self.of_quorum)
             .into_iter()
@@ -67,7 +67,7 @@ impl Sockets {
             .collect()
     }
 
-    /// Lets clients connect from now on; they wait until the listeners are served.
+    /// Starts accepting client connections. They wait until the returned listeners are served.
     pub(super) fn open(&mut self) -> Result<Vec<Listener>, StartError> {
         let mut opened = std::mem::take(&mut self.waiting);
         let refusing = std::mem::take(&mut self.refusing);
@@ -130,7 +130,7 @@ pub(super) fn net_context(config: &LiveConfig) -> NetContext {
     NetContext::new(settings::net(&config), settings::budget(&config), open_connections)
 }
 
-/// The last line of a start.
+/// Logs the final message of startup.
 pub(super) fn say_ready(
     broker: &Broker,
     report: &RecoveryReport,

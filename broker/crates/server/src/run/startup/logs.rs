@@ -1,4 +1,4 @@
-//! The log directories of a starting node: locked, formatted, recovered.
+//! Locks, formats and recovers the log directories of a starting node.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::StartError;
 use crate::broker::Broker;
 use crate::import;
 
-/// How often a start says how far its recovery has come.
+/// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
@@ -31,15 +31,15 @@ fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataHome, Str
         import::take_over_formatted(fs, source)?;
         return Ok(MetadataHome::Here);
     }
-    // Each node of a cluster was formatted by itself. Who took that over alone would be a cluster of his
-    // own, beside the others' with the same id.
+    // Each node of a cluster was formatted separately. A node that imported its own formatted metadata would create a
+    // separate cluster with the same ID.
     let is_new = import::is_newly_formatted(fs, &source)?;
     // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
     let needs_import = !is_new && import::is_pending(fs, &config.controller.metadata_log_dir);
     Ok(if needs_import { MetadataHome::Here } else { MetadataHome::Elsewhere })
 }
 
-/// Formats what is new, for the cluster that this node has found if it had to look for one.
+/// Formats the new directories, with the cluster ID from the bootstrap if there was one.
 pub(super) fn format_dirs(
     locked: LockedDirs,
     cluster_id: Option<&str>,

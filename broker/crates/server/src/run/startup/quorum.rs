@@ -1,4 +1,4 @@
-//! A starting node's part of the metadata quorum: its cluster is found, its controller started.
+//! Joins or bootstraps the metadata quorum at startup, and starts the controller.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,30 +28,30 @@ use crate::quorum::greeting::UNKNOWN_NODE;
 use crate::quorum::peers::QuorumPeers;
 use crate::quorum::{Identity, brokers};
 
-/// What a node knows of its quorum before its controller runs.
+/// A node's knowledge of its quorum before its controller starts.
 #[derive(Debug)]
 pub(super) struct Quorum {
     pub(super) identity: Arc<Identity>,
     part: Part,
-    /// `None`: this node is the only one of the quorum.
+    /// `None` if this node is the only node of the quorum.
     peers: Option<Arc<QuorumPeers>>,
 }
 
-/// What a node is to its quorum.
+/// The role in which a node starts.
 #[derive(Debug)]
 enum Part {
-    /// It founds the cluster, in which these vote first.
+    /// The node creates the cluster with these initial voters.
     Founder(Vec<Voter>),
-    /// It has metadata, or will be filled.
+    /// The node has metadata, or will replicate it from the leader.
     Member,
     /// It has the directory ID of a voter but no metadata, so it may have lost votes and entries.
     EmptyVoter,
-    /// It is a broker and no controller, and hears from these what has been decided.
+    /// The node is broker-only and fetches the metadata from these voters.
     Observer { voters: Vec<Voter> },
 }
 
 impl Quorum {
-    /// Finds the cluster of a node that is not alone. This waits until that is known.
+    /// Waits until the node knows its cluster. Returns `None` on a standalone node.
     pub(super) async fn find(
         config: &BrokerConfig,
         locked: &LockedDirs,
@@ -79,7 +79,7 @@ impl Quorum {
             identity.belong_to(known.cluster_id.clone());
             identity.set_membership(known);
         }
-        // Only now: the others are to hear at once of which cluster this node is.
+        // Connect only now, so that the first handshake already includes the cluster ID.
         let peers = Arc::new(QuorumPeers::connect(
             &identity,
             listed,
@@ -117,7 +117,7 @@ impl Quorum {
         Ok(Some(Self { identity, part, peers: Some(peers) }))
     }
 
-    /// The quorum of a node that is its only voter.
+    /// Returns the quorum of a standalone node.
     pub(super) fn alone(dirs: &DataDirs) -> Self {
         let me = Voter { node_id: dirs.node_id, directory_id: dirs.metadata_directory_id };
         let identity = Arc::new(Identity::new(me, None));
@@ -125,7 +125,7 @@ impl Quorum {
         Self { identity, part: Part::Founder(vec![me]), peers: None }
     }
 
-    /// Does long work of this node's own, and meanwhile tells the others and health checks that it lives.
+    /// Runs blocking `work` while responding to handshakes and health checks.
     pub(super) async fn answer_during<T: Send + 'static>(
         &self,
         listeners: &[Listener],
@@ -153,7 +153,7 @@ impl Quorum {
         };
         let settings = config.load();
         let given = settings.controller.metadata_log_max_record_bytes_between_snapshots;
-        // Whoever leads first gives them to the cluster. Those of the settings count where both name one.
+        // The first leader creates these credentials. If a user is in both, the configured one takes precedence.
         let mut first_credentials = import::formatted_credentials(&RealFs, &Source::of(&settings))
             .map_err(StartError::Formatted)?;
         first_credentials.extend(settings.controller.first_users.iter().map(FirstUser::credential));
@@ -179,21 +179,21 @@ impl Quorum {
         let controller =
             ControllerNode::start(config_of_controller, Box::new(store), rules, listener, peers)?;
         if let (Some(cluster_id), false) = (self.identity.cluster_id(), founders.is_empty()) {
-            // The others join a cluster that somebody is a member of.
+            // Other nodes join only a cluster in which some node reports membership.
             let (cluster_id, voters) = (cluster_id.clone(), founders);
             self.identity.set_membership(Membership { cluster_id, voters });
         }
         Ok(controller)
     }
 
-    /// The node ids of all who shall vote. Where the configuration lists addresses only, those who have
-    /// not been met yet are taken from the metadata.
+    /// Returns the node IDs of the desired voters. If the configuration lists only addresses, the IDs of nodes that
+    /// have not responded yet come from the metadata.
     fn listed(&self) -> Vec<i32> {
         let mut listed = self.peers.as_ref().map(|peers| peers.listed()).unwrap_or_default();
         let known = match &self.part {
             Part::Observer { voters } => voters.clone(),
             Part::Founder(_) | Part::Member | Part::EmptyVoter => {
-                // A controller shall vote wherever it is listed, if the others agree.
+                // A controller always counts itself as a desired voter. The leader has the final decision.
                 listed.push(self.identity.me().node_id);
                 let member_of = self.identity.greeting().member_of;
                 member_of.map(|cluster| cluster.voters).unwrap_or_default()
@@ -208,7 +208,7 @@ impl Quorum {
         listed
     }
 
-    /// Tells the controller when another node is gone that it has to do with.
+    /// Starts reporting lost connections to other controllers and to brokers to the local controller.
     pub(super) fn watch(&self, broker: &Broker) {
         let (controller, config) = (broker.controller(), broker.config());
         if let Part::Observer { .. } = self.part {
@@ -217,7 +217,7 @@ impl Quorum {
         if let Some(peers) = &self.peers {
             peers.watch(controller);
         }
-        // Other brokers come by this listener, or not at all.
+        // Without a controller listener, no other broker can join.
         if !config.listeners.controller.is_empty() {
             let listener = config.listeners.inter_broker.clone();
             let to_brokers = ToBrokers {
@@ -234,7 +234,7 @@ impl Quorum {
     }
 }
 
-/// Where the others find this node: as the list of voters says, if it does.
+/// Returns this node's controller endpoint: its entry in the voter list, or else its advertised controller listener.
 fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     let is_me = |node: &&ListedNode| node.node_id == Some(config.node_id);
     if let Some(node) = config.controller.quorum.iter().find(is_me) {

@@ -1,5 +1,4 @@
-//! A member fetches: the log is read where something is free, and as much of it is handed out as the member may
-//! have.
+//! Serves a ShareFetch for one partition: reads the log at the first available offset and acquires records.
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
@@ -14,30 +13,30 @@ use crate::error_mapping::ToErrorCode;
 use crate::replication::Partition;
 use crate::replication::partition::PartitionData;
 
-/// How often a member looks again where others have taken what it had read, or where there was nothing but
-/// markers and what was aborted. Then others have their turn.
+/// The maximum number of reads per fetch when the records were acquired by others, or were only markers and aborted
+/// records. Other members then get their turn.
 const LOOKS_MAX: usize = 8;
 
-/// A first look at a partition reads this much.
+/// The minimum size of a read.
 const READ_BYTES_MIN: usize = 64 << 10;
 
-/// What a member wants of one partition.
+/// A member's fetch for one partition.
 #[derive(Debug)]
 pub struct Wanted<'a> {
     pub asked: &'a Asked,
     pub max_bytes: usize,
 }
 
-/// What it got: the records, in their batches, and which of them.
+/// The batches that a fetch returns and the offsets that it acquired in them.
 #[derive(Debug, Default)]
 pub struct Found {
     pub records: Bytes,
     pub acquired: Vec<Acquired>,
-    /// It is one record that has its last chance: no other partition adds any.
+    /// Whether this is a record's last delivery, so that the response must contain nothing else.
     pub goes_alone: bool,
 }
 
-/// How large the records of a partition are: so that not much more is read than a member takes.
+/// Estimates a partition's record size, to avoid reading much more than a member can acquire.
 #[derive(Debug)]
 pub(super) struct Pace {
     record_bytes: AtomicUsize,
@@ -52,7 +51,7 @@ impl Default for Pace {
 impl Pace {
     fn bytes_for(&self, records_max: i64) -> usize {
         let records = usize::try_from(records_max).unwrap_or(0);
-        // A batch too many is cheaper than another look.
+        // An extra batch is cheaper than a second read.
         let bytes = self.record_bytes.load(Ordering::Relaxed).saturating_mul(records);
         bytes.saturating_add(bytes / 4).max(READ_BYTES_MIN)
     }
@@ -67,16 +66,16 @@ impl Pace {
     }
 }
 
-/// Who reads. Where ten members wait for a record, one is enough to find that it is there.
+/// Allows one reader at a time, so that a new record does not cause a read for every waiting member.
 #[derive(Debug, Default)]
 pub(super) struct Turn(AtomicU8);
 
 const FREE: u8 = 0;
 const TAKEN: u8 = 1;
-/// Somebody has come meanwhile, and is told when it is free.
+/// Another fetch found the lock taken and must be woken on release.
 const WANTED: u8 = 2;
 
-/// Gives the turn back, however reading ends.
+/// Releases the read lock on drop.
 struct Reading<'a>(&'a ShareLeader);
 
 impl Drop for Reading<'_> {
@@ -88,8 +87,11 @@ impl Drop for Reading<'_> {
 }
 
 impl ShareLeader {
-    /// Hands out what there is for a member now. Nothing while another one is at it: who has registered is woken
-    /// then.
+    /// Acquires the records that are available now. Returns none while another fetch is reading, which wakes the
+    /// registered waiters when it ends.
+    ///
+    /// # Errors
+    /// This broker is no longer the leader, the share partition has ended, or the log cannot be read.
     pub fn fetch(&self, now_ms: i64, wanted: &Wanted<'_>) -> Result<Found, ErrorCode> {
         let taken = self.turn.0.compare_exchange(FREE, TAKEN, Ordering::AcqRel, Ordering::Acquire);
         if taken.is_err() && self.turn.0.swap(WANTED, Ordering::AcqRel) != FREE {
@@ -135,12 +137,15 @@ impl ShareLeader {
                 break;
             }
         }
-        // There may be more behind this: whoever has registered goes on.
+        // Later records may be available, so wake the registered waiters.
         self.waiters.wake_all();
         Ok(Found::default())
     }
 
-    /// How many bytes a member could get now, at most `max`. `None`: others have all that there is.
+    /// Returns the bytes that a member could fetch now, up to `max`, or `None` if no records can be acquired.
+    ///
+    /// # Errors
+    /// As for [`fetch`](Self::fetch).
     pub fn bytes_waiting(&self, now_ms: i64, max: usize) -> Result<Option<usize>, ErrorCode> {
         let (log, _) = self.partition.leader_log(-1).map_err(|error| error.error_code())?;
         let Some(from) = self.next_offset(now_ms, log.log_start_offset())? else { return Ok(None) };
@@ -152,7 +157,7 @@ impl ShareLeader {
         Ok(Some(data.map_err(|error| error.error_code())?.slices.len()))
     }
 
-    /// Where something is free. `None`: nowhere, or not yet.
+    /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
     fn next_offset(&self, now_ms: i64, log_start: i64) -> Result<Option<i64>, ErrorCode> {
         if matches!(*self.stage.lock(), super::Stage::New | super::Stage::Loading) {
             return Ok(None);
@@ -164,8 +169,7 @@ impl ShareLeader {
     }
 }
 
-/// The batches that were read, each with the bytes where it begins and ends. The last one may be cut off: it does
-/// not count.
+/// Returns the batches in `bytes` and their byte ranges, ignoring a partial batch at the end.
 fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
     let (mut batches, mut places, mut at) = (Vec::new(), Vec::new(), 0);
     for batch in split_batches(bytes.clone()) {
@@ -185,7 +189,7 @@ fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, u
     (batches, places)
 }
 
-/// The bytes of the batches that have records between two offsets.
+/// Returns the bytes of the batches that overlap `first..=last`.
 fn cut(
     bytes: &Bytes,
     batches: &[LogBatch],

@@ -1,4 +1,4 @@
-//! Share groups on one node when something is in the way.
+//! Single-node tests of oversized DLQ records, retry backoffs and recreated groups.
 
 use protocol_codec::records::Header;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const REJECT: i8 = 3;
 
-/// A node with a topic, and a group with these settings that reads it.
+/// Starts a node with a topic and a group that has these configs.
 async fn start(settings: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
     let node = TestNode::start(&["share.coordinator.state.topic.num.partitions=1"]).await;
     let client = connect(&node);
@@ -75,7 +75,7 @@ async fn a_pause_outlasts_the_last_member_but_not_a_new_beginning() {
     node.stop().await;
 }
 
-/// As after `unsubscribe`, or with a member that is frozen: its session stands.
+/// The former member's session stays open, as after `unsubscribe` or in a frozen client.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_is_made_again_begins_anew_though_a_former_member_is_connected() {
     let (node, client, topic_id) = start(&[]).await;

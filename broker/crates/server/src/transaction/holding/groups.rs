@@ -1,6 +1,7 @@
-//! Who keeps a group from its offsets: after a crash, a new process with another transactional id waits for
-//! the transaction of the old one to time out, and sees nothing but empty polls. So the log says whom it
-//! waits for, and until when.
+//! Logs groups whose offsets an open transaction blocks.
+//!
+//! After a crash, a new process with another transactional ID waits for the old transaction to time out and sees only
+//! empty polls. The log names that transaction and its remaining time.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -13,11 +14,11 @@ use protocol_codec::StrBytes;
 use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::transaction::context::TransactionContext;
 
-/// A group waits for a moment whenever another process takes over: that is nothing to tell of.
+/// Shorter waits are normal whenever another process takes over, and are not logged.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Who has not asked for so long does not wait any more.
+/// A group that has not retried for this long is no longer waiting.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
-/// With more groups than this, those before are forgotten.
+/// The table is cleared when it reaches this size.
 const GROUPS_MAX: usize = 1000;
 
 /// The groups that wait, by the hash of the group ID, because an ID can have 32,767 bytes.
@@ -32,7 +33,7 @@ struct Group {
 }
 
 impl Waiting {
-    /// Notes that a group was refused; whether to tell of it now, which is once.
+    /// Records a rejected offset fetch. Returns whether to log the wait now, which happens once.
     fn refused(&self, group: &StrBytes, now: Instant) -> bool {
         let mut groups = self.0.lock();
         let hash = groups.hasher().hash_one(group);
@@ -51,7 +52,8 @@ impl Waiting {
     }
 }
 
-/// Says in the log who holds back a group that was just refused its offset of a partition.
+/// Logs the transaction that blocks a group, if the wait has lasted long enough. Call it for each unstable offset
+/// fetch.
 pub fn tell(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, partition: i32) {
     if !context.held_back.groups.refused(group, Instant::now()) {
         return;
@@ -64,12 +66,12 @@ pub fn tell(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, pa
     tokio::spawn(waits.explain(coordinators(context)));
 }
 
-/// A group that waits.
+/// The details for logging a blocked group.
 struct Waits {
     group: StrBytes,
     /// Topic and partition.
     offset: String,
-    /// For whom.
+    /// The producer of the open transaction.
     producer_id: i64,
     now_ms: i64,
     grace_ms: i64,

@@ -1,8 +1,8 @@
-//! Who keeps consumers with `read_committed` from what lies behind an open transaction, as Kafka Streams' and
-//! Flink's do for a moment each time: the log says it of what lasts, `/metrics` where and for how long.
+//! Reports `read_committed` consumers that wait at the last stable offset. Short waits are normal for Kafka Streams and
+//! Flink, so only long ones appear in the log and in `/metrics`.
 //!
-//! A transaction that ends by itself is told of in one line a minute at most. One that no coordinator knows
-//! of in this partition hangs until somebody aborts it, and is always told of.
+//! Transactions that will time out are logged at most once a minute. A hanging transaction, which no coordinator knows
+//! for this partition, needs a manual abort and is always logged.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::replication::Partition;
 use crate::transaction::context::TransactionContext;
 
-/// Most transactions are over before.
+/// Most transactions end sooner, and are not reported.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Where nobody has read for so long, nobody waits any more.
+/// A partition without a fetch for this long has no waiting consumers.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
-/// Between lines about transactions that end by themselves.
+/// The minimum interval between log lines about transactions that will time out.
 const LINES_APART: Duration = Duration::from_secs(60);
-/// With more partitions than this, those before are forgotten.
+/// The table is cleared when it reaches this size.
 const PARTITIONS_MAX: usize = 1000;
 
-/// Where readers stand still.
+/// The partitions in which `read_committed` consumers are blocked.
 #[derive(Debug, Clone, Default)]
 pub struct Standing(Arc<Mutex<State>>);
 
@@ -47,7 +47,7 @@ struct Stop {
     holder: Whose,
 }
 
-/// What is known of a transaction that readers wait for.
+/// The state of the lookup of the blocking transaction.
 #[derive(Debug, PartialEq, Eq)]
 enum Whose {
     NotAsked,
@@ -55,7 +55,7 @@ enum Whose {
     Known(Holder),
 }
 
-/// Whose transaction readers wait for.
+/// The transaction that blocks consumers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holder {
     pub producer_id: i64,
@@ -63,7 +63,7 @@ pub struct Holder {
     pub transactional_id: Option<StrBytes>,
 }
 
-/// For whom readers of a partition wait, and for how long already.
+/// A partition with blocked consumers, the blocking transaction and the wait so far.
 #[derive(Debug, PartialEq, Eq)]
 pub struct HeldPartition {
     pub partition: TopicPartition,
@@ -73,8 +73,8 @@ pub struct HeldPartition {
 }
 
 impl Standing {
-    /// Notes that a reader has got nothing, since a transaction is open from this offset on. Whether it is
-    /// time to ask whose, which is once.
+    /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now,
+    /// which happens once.
     fn stopped(&self, partition: &TopicPartition, at: i64, now: Instant) -> bool {
         let stops = &mut self.0.lock().stops;
         let known = stops.get_mut(partition);
@@ -104,7 +104,7 @@ impl Standing {
         }
     }
 
-    /// Whether another line may tell of what ends by itself.
+    /// Rate-limits the log lines about transactions that will time out.
     fn may_tell(&self, now: Instant) -> bool {
         let told = &mut self.0.lock().told;
         let may = told.is_none_or(|told| now - told >= LINES_APART);
@@ -114,7 +114,7 @@ impl Standing {
         may
     }
 
-    /// Where readers stand still, as far as it is known for whom.
+    /// Returns the blocked partitions whose transaction has been looked up.
     pub fn held(&self, now: Instant) -> Vec<HeldPartition> {
         let stops = &mut self.0.lock().stops;
         stops.retain(|_, stop| now - stop.asked < FORGOTTEN_AFTER);
@@ -131,8 +131,8 @@ impl Standing {
     }
 }
 
-/// Notes the partitions where a consumer has got nothing because of a transaction that is open from an offset
-/// on, and says whose it is where that lasts.
+/// Records the partitions in which a fetch was blocked, each with its last stable offset. Logs the blocking transaction
+/// if the wait lasts.
 pub fn tell<'a>(
     context: &TransactionContext,
     client_id: Option<&StrBytes>,
@@ -165,7 +165,7 @@ pub fn tell<'a>(
     });
 }
 
-/// A consumer that waits.
+/// The details for logging a blocked consumer.
 struct Waits {
     client_id: StrBytes,
     now_ms: i64,
@@ -214,7 +214,7 @@ fn has_partition(
     of_topic.is_some_and(|one| one.partitions.contains(partition))
 }
 
-/// For whom the readers of a partition wait.
+/// Writes how long a transaction has blocked the consumers of a partition.
 pub fn held_back(out: &mut Exposition, held: &HeldPartition) {
     let HeldPartition { partition, holder, waited, .. } = held;
     let labels = [
@@ -237,7 +237,7 @@ mod tests {
         let (standing, begun) = (Standing::default(), Instant::now());
         let partition = TopicPartition::new("t", 0);
         let at = |seconds| begun + Duration::from_secs(seconds);
-        // Each time another transaction.
+        // A different transaction each time.
         assert!((0..20).all(|second| !standing.stopped(&partition, second as i64, at(second))));
         let asked = (20..60).filter(|second| standing.stopped(&partition, 7, at(*second)));
         assert_eq!(asked.collect::<Vec<_>>(), [25]);
@@ -248,7 +248,7 @@ mod tests {
         let waited = Duration::from_secs(40);
         let held = HeldPartition { partition, last_stable_offset: 7, holder, waited };
         assert_eq!(standing.held(at(60)), [held]);
-        // Nobody reads any more.
+        // The consumers have stopped fetching.
         assert_eq!(standing.held(at(90)), []);
     }
 

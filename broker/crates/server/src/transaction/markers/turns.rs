@@ -1,7 +1,7 @@
-//! One at a time for each transactional id: who tells the partitions how its transaction has ended.
+//! Serializes the marker tasks of each transactional ID.
 //!
-//! A coordinator that is loaded again orders again what it had ordered, while the first order may still be
-//! on its way. Of what waits only the newest order counts: the shards of the others have ended.
+//! A reloaded shard schedules its tasks again while the originals may still be running. Only the newest waiting task is
+//! kept, because the shards of the others have closed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -10,12 +10,12 @@ use broker_coordinator::runtime::Ordered;
 use broker_coordinator::transaction::event::Markers;
 use protocol_codec::StrBytes;
 
-/// The ids whose partitions are being told, with what was ordered meanwhile.
+/// The IDs with a running marker task, each with its next task, if any.
 #[derive(Debug, Default)]
 pub(super) struct Turns(HashMap<StrBytes, Option<Ordered<Markers>>>);
 
 impl Turns {
-    /// Gives the order back if it can be done now.
+    /// Returns the task if it can run now, and queues it otherwise.
     pub(super) fn begin(&mut self, ordered: Ordered<Markers>) -> Option<Ordered<Markers>> {
         match self.0.entry(ordered.order.transactional_id.clone()) {
             Entry::Vacant(free) => {
@@ -29,7 +29,7 @@ impl Turns {
         }
     }
 
-    /// What comes next for an id, now that its last order is done.
+    /// Returns an ID's next task after the running one has finished.
     pub(super) fn next(&mut self, transactional_id: &StrBytes) -> Option<Ordered<Markers>> {
         let next = self.0.get_mut(transactional_id).and_then(Option::take);
         if next.is_none() {

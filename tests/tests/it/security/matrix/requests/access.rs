@@ -1,4 +1,4 @@
-//! Who may do what, who he is and how much he may use.
+//! Requests for ACLs, users and quotas.
 
 use super::super::caller::{Caller, Own};
 use protocol_codec::messages::{
@@ -8,7 +8,7 @@ use protocol_codec::messages::{
     sasl_authenticate, sasl_handshake,
 };
 
-/// Whatever it is, in a filter for access control entries.
+/// The wildcard code in an ACL filter.
 const ANY: i8 = 1;
 
 const TOPIC: i8 = 2;
@@ -56,7 +56,7 @@ pub(super) fn acls(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
 
 pub(super) fn users(caller: &mut Caller<'_>, api: &str, version: i16, _: &Own) -> bool {
     match api {
-        // Where nobody logs in, these have no meaning.
+        // These always fail on a listener without SASL.
         "SaslHandshake" => {
             caller.ask(version, &sasl_handshake::Request { mechanism: "PLAIN".into() });
         }

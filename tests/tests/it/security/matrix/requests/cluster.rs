@@ -1,4 +1,4 @@
-//! The cluster, its nodes and replicas, and the configs of everything.
+//! Requests for the cluster, replicas and configs.
 
 use super::super::caller::{Caller, Own};
 use protocol_codec::Uuid;
@@ -9,7 +9,7 @@ use protocol_codec::messages::{
     update_features,
 };
 
-/// A node that is not there.
+/// A node ID that does not exist.
 const NODE: i32 = 99;
 
 const TOPIC: i8 = 2;

@@ -1,4 +1,4 @@
-//! Groups, their offsets, and transactions.
+//! Requests for groups, offsets and transactions.
 
 use super::super::caller::{Caller, Own};
 use protocol_codec::StrBytes;
@@ -10,18 +10,18 @@ use protocol_codec::messages::{
     txn_offset_commit, write_txn_markers,
 };
 
-/// A producer that nobody knows.
+/// An unknown producer ID.
 const PRODUCER: i64 = 99_999;
 
-/// A partition that is not there.
+/// A partition that does not exist.
 const PARTITION: i32 = 99;
 
-/// Groups whose members the broker tells what they get.
+/// Covers the group types with server-side assignment.
 pub(super) fn assigned(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
     let (group_id, topic) = (own.group.clone(), own.topic.clone());
     let member_id = StrBytes::from("stranger");
     match api {
-        // Of a member that is not there, so that none joins.
+        // An unknown member with a positive epoch cannot join.
         "ConsumerGroupHeartbeat" => caller.ask(
             version,
             &consumer_group_heartbeat::Request {
@@ -73,7 +73,7 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
     let member_id = StrBytes::from("stranger");
     match api {
         "JoinGroup" => {
-            // Refused for its session timeout, if it is looked at.
+            // If it is authorized, it fails because of its session timeout.
             caller.ask(
                 version,
                 &join_group::Request {

@@ -1,4 +1,4 @@
-//! Records and topics.
+//! Requests for records and topics.
 
 use super::super::caller::{Caller, Own};
 use protocol_codec::messages::{
@@ -9,15 +9,15 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, StrBytes};
 use tests::transactions::produce_request;
 
-/// A producer that nobody knows.
+/// An unknown producer ID.
 const PRODUCER: i64 = 99_999;
 
-/// A node that is not there.
+/// A node ID that does not exist.
 const NODE: i32 = 99;
 
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
-/// What is said of a topic until it is there.
+/// The errors for a topic that is being created.
 const BEING_MADE: [ErrorCode; 2] =
     [ErrorCode::UnknownTopicOrPartition, ErrorCode::LeaderNotAvailable];
 
@@ -127,7 +127,7 @@ pub(super) fn metadata(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
             });
             for request in std::iter::once(all).chain(named) {
                 caller.ask(version, &request);
-                // One that is being made is shown a moment later.
+                // An auto-created topic appears shortly afterwards.
                 caller.wait(version, &request, |answer| {
                     let mut codes = answer.topics.iter().map(|topic| topic.error_code);
                     !codes.any(|code| BEING_MADE.iter().any(|one| one.code() == code))

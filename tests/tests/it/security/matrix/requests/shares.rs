@@ -1,4 +1,4 @@
-//! Share groups: their members, what these fetch, and what brokers ask of their coordinators.
+//! Requests for share groups: membership, fetching, offsets and the share coordinator.
 
 use super::super::caller::{Caller, Own};
 use protocol_codec::messages::{
@@ -9,7 +9,7 @@ use protocol_codec::messages::{
     share_group_describe, share_group_heartbeat, write_share_group_state as write,
 };
 
-/// A partition that is not there.
+/// A partition that does not exist.
 const PARTITION: i32 = 99;
 
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
@@ -50,8 +50,8 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
         ),
         "ShareFetch" => caller.ask(version, &fetch),
         "ShareAcknowledge" => {
-            // It needs a session; who may not have one is told so below.
-            // A request for only denied or unknown partitions would not open one.
+            // Open a session first. If that is denied, the request below reports it. The topic list is empty, because
+            // only denied or unknown partitions would not open a session.
             let open = share_fetch::Request { topics: Vec::new(), ..fetch };
             caller.wait(version, &open, |_| true);
             let batch = share_acknowledge::AcknowledgementBatch {

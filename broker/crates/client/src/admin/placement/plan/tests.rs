@@ -1,4 +1,4 @@
-//! What plans promise, for small clusters of all kinds.
+//! Tests the guarantees of reassignment plans on small clusters.
 
 use proptest::prelude::*;
 
@@ -21,7 +21,7 @@ fn all(replicas: &Replicas) -> BTreeSet<TopicPartition> {
     replicas.keys().cloned().collect()
 }
 
-/// Topics as brokers place them: striped, and each begins somewhere else.
+/// Assigns replicas round-robin like the controller, with a different first broker for each topic.
 fn striped(topics: &[i32], over: i32, replicas: i32) -> Replicas {
     let mut placed = Replicas::new();
     for (begin, partitions) in (0..).zip(topics) {
@@ -34,7 +34,7 @@ fn striped(topics: &[i32], over: i32, replicas: i32) -> Replicas {
     placed
 }
 
-/// Replicas that a broker gets which it does not have.
+/// Counts the replicas that the plan copies to a new broker.
 fn copied(now: &Replicas, planned: &Replicas) -> usize {
     let new = planned.iter().map(|(partition, replicas)| {
         let old = &now[partition];
@@ -49,7 +49,7 @@ fn after(now: &Replicas, planned: Replicas) -> Replicas {
     after
 }
 
-/// The least and the most that one of these brokers has.
+/// Returns the lowest and highest count among these brokers.
 fn range(replicas: &Replicas, ids: &[i32], counts: impl Fn(&[i32], i32) -> bool) -> (usize, usize) {
     let count = |id: &i32| replicas.values().filter(|one| counts(one, *id)).count();
     let counts: Vec<usize> = ids.iter().map(count).collect();
@@ -129,7 +129,7 @@ fn the_rack_of_a_fenced_replica_counts() {
     assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2]), None);
 }
 
-/// Partitions anywhere: two topics with up to three replicas on the first brokers.
+/// Generates two topics whose partitions have up to three replicas on random brokers.
 fn anywhere(brokers: i32) -> impl Strategy<Value = Replicas> {
     let ids: Vec<i32> = (1..=brokers).collect();
     let replicas = prop::sample::subsequence(ids, 1..=3).prop_shuffle();

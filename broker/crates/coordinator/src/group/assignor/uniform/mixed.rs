@@ -1,8 +1,7 @@
-//! Members that are subscribed to different topics.
+//! Uniform assignment for members with different subscriptions.
 //!
-//! What can be even is: when this is done, no chain of partitions, passed on from member to member,
-//! takes one from somebody and gives it to somebody who has two fewer. Then the most that anybody has
-//! is as little as the subscriptions allow.
+//! When it finishes, no chain of partition moves can shift load from one member to another that has at least two fewer
+//! partitions. This minimizes the maximum load.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -12,14 +11,14 @@ use protocol_codec::Uuid;
 use crate::group::assignor::Topic;
 use crate::group::assignor::holder::Holder;
 
-/// How many subscriptions are looked at in the search for chains: some tenths of a second. What is still
-/// uneven then stays so: no group, however strange, keeps a processor for long.
+/// Limits the subscriptions visited while searching for chains to a few tenths of a second of CPU time. Any remaining
+/// imbalance is accepted.
 const LOOKS_MAX: usize = 50_000_000;
 
 pub(super) fn deal(holders: &mut [Holder<'_>], topics: &BTreeMap<Uuid, Topic>) {
     let mut table = Table::new(holders, topics);
     let mut topics: Vec<_> = table.topics.keys().copied().collect();
-    // What few can take has to go to them; the others make up for it.
+    // Assign topics with few subscribers first, so that the other topics can compensate.
     topics.sort_by_key(|topic_id| table.topics[topic_id].subscribers.len());
     for topic_id in &topics {
         table.hand_out(*topic_id);
@@ -30,27 +29,27 @@ pub(super) fn deal(holders: &mut [Holder<'_>], topics: &BTreeMap<Uuid, Topic>) {
     table.pass_on();
 }
 
-/// Members are their places in `holders`.
+/// The state of the algorithm. Members are identified by their index in `assignments`.
 struct Table<'a, 'h> {
     holders: &'a mut [Holder<'h>],
-    /// How many partitions each has.
+    /// The number of partitions of each member.
     loads: Vec<usize>,
     topics: BTreeMap<Uuid, Seats>,
 }
 
 struct Seats {
     subscribers: Vec<usize>,
-    /// Partitions that nobody has.
+    /// Unassigned partitions.
     free: BTreeSet<i32>,
 }
 
-/// Who gives a partition of which topic to whom.
+/// The move of one partition: source member, topic and target member.
 type Step = (usize, Uuid, usize);
 
 enum Search {
-    /// From its last step to its first.
+    /// The moves, from last to first.
     Chain(Vec<Step>),
-    /// There is none, for all these members and topics.
+    /// No chain exists from any of these members through these topics.
     None(Vec<usize>, BTreeSet<Uuid>),
 }
 
@@ -65,7 +64,7 @@ impl<'a, 'h> Table<'a, 'h> {
                     seats.subscribers.push(at);
                 }
             }
-            // Of two who have the same, the first keeps it.
+            // If two members own the same partition, the first keeps it.
             holder.retain(|topic_id, partition| {
                 topics.get_mut(&topic_id).is_some_and(|seats| seats.free.remove(&partition))
             });
@@ -74,7 +73,7 @@ impl<'a, 'h> Table<'a, 'h> {
         Self { holders, loads, topics }
     }
 
-    /// Gives what nobody has to the subscribers with the fewest.
+    /// Assigns a topic's unassigned partitions to its least loaded subscribers.
     fn hand_out(&mut self, topic_id: Uuid) {
         let seats =
             self.topics.get_mut(&topic_id).map(|seats| (&seats.subscribers, &mut seats.free));
@@ -90,7 +89,7 @@ impl<'a, 'h> Table<'a, 'h> {
         }
     }
 
-    /// Moves partitions of one topic from who has the most to who has the fewest.
+    /// Moves partitions of one topic from the most loaded to the least loaded subscribers.
     fn even_out(&mut self, topic_id: Uuid) {
         let subscribers = &self.topics[&topic_id].subscribers;
         let gives = |at: &usize| self.holders[*at].partitions().contains_key(&topic_id);
@@ -119,7 +118,7 @@ impl<'a, 'h> Table<'a, 'h> {
         }
     }
 
-    /// Evens out by chains until there are none.
+    /// Applies chains of moves until none improves the balance.
     fn pass_on(&mut self) {
         let by_load = self.loads.iter().enumerate().map(|(at, load)| (*load, at));
         let mut open: BTreeSet<_> = by_load.collect();
@@ -137,8 +136,8 @@ impl<'a, 'h> Table<'a, 'h> {
                     steps.into_iter().for_each(|step| self.pass(step));
                     open.extend([(self.loads[giver], giver), (self.loads[taker], taker)]);
                 }
-                // Whoever has more than `most - 2` and can pass on only to the like. As nobody outside has
-                // more than `most`, no chain from there gets any further through these.
+                // These members have more than `most - 2` partitions and can only reach each other. No remaining member
+                // has more than `most`, so no later chain can use them.
                 Search::None(members, topics) => {
                     for member in members {
                         open.remove(&(self.loads[member], member));
@@ -149,7 +148,8 @@ impl<'a, 'h> Table<'a, 'h> {
         }
     }
 
-    /// The shortest chain to somebody with two fewer than `first`; to who has the fewest of these.
+    /// Finds the shortest chain to a member with at least two fewer partitions than `first`, preferring the least
+    /// loaded.
     fn search(&self, first: usize, open: &BTreeSet<(usize, usize)>, looks: &mut usize) -> Search {
         let mut from = vec![None; self.holders.len()];
         let mut topics = BTreeSet::new();
@@ -185,7 +185,7 @@ impl<'a, 'h> Table<'a, 'h> {
         Search::None(reached, topics)
     }
 
-    /// Passes one partition on: rather one that the giver has only got now.
+    /// Moves one partition, preferring one that the source did not own before this assignment.
     fn pass(&mut self, (giver, topic_id, taker): Step) {
         let Some(held) = self.holders[giver].partitions().get(&topic_id) else { return };
         let before = self.holders[giver].member.assigned.get(&topic_id);

@@ -1,4 +1,4 @@
-//! A consumer of either protocol, as Java's behaves: what it sends next, and what it makes of the answers.
+//! A model of the Java consumer for both group protocols: its next request and its handling of responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,11 +29,11 @@ pub(super) enum Protocol {
     Modern,
 }
 
-/// What a consumer of the classic protocol does next.
+/// The next request of a classic consumer.
 #[derive(Debug, Clone, PartialEq)]
 enum Phase {
     Join,
-    /// With what it has assigned, if it leads.
+    /// Carries the assignment if the consumer is the leader.
     Sync(Vec<sync_group::SyncGroupRequestAssignment>),
     Beat,
 }
@@ -43,16 +43,16 @@ type Places = BTreeSet<(StrBytes, i32)>;
 #[derive(Debug)]
 pub(super) struct Consumer {
     number: usize,
-    /// Whether it goes on reading while its classic group rebalances.
+    /// Whether the consumer keeps its partitions during a classic rebalance.
     is_cooperative: bool,
-    /// `None` if it does not run.
+    /// `None` while the consumer is stopped.
     speaks: Option<Protocol>,
     starts: u64,
     member_id: StrBytes,
-    /// Or generation. 0 if it has to join.
+    /// The member epoch or generation, or 0 before joining.
     epoch: i32,
     phase: Phase,
-    /// For which partitions it has made the assignment of its group, if it leads it.
+    /// The partitions that this consumer assigned as the leader.
     leads: Option<Places>,
     pub(super) reads: Places,
     waits_for: Option<Token>,
@@ -82,12 +82,12 @@ impl Consumer {
         self.speaks.is_some()
     }
 
-    /// Whether it has what it gets, as far as it knows.
+    /// Returns whether the consumer believes that it has its assignment.
     pub(super) fn is_settled(&self) -> bool {
         self.speaks == Some(Protocol::Modern) || self.phase == Phase::Beat
     }
 
-    /// Every other one is a static member.
+    /// Even-numbered consumers are static members.
     fn instance_id(&self) -> Option<StrBytes> {
         self.number.is_multiple_of(2).then(|| format!("i{}", self.number).into())
     }
@@ -114,7 +114,7 @@ impl Consumer {
         self.waits_for = None;
     }
 
-    /// Static members of the classic protocol go without a word.
+    /// Stops the consumer and returns its leave request. Static classic members send none.
     pub(super) fn leave(&mut self, token: Token) -> Option<Event> {
         let speaks = self.speaks?;
         let instance_id = self.instance_id();
@@ -145,7 +145,7 @@ impl Consumer {
         }
     }
 
-    /// What it sends now, unless it waits for an answer.
+    /// Returns the next request, unless one is in flight.
     pub(super) fn next(&mut self, token: Token, image: &MetadataImage) -> Option<Event> {
         let speaks = self.speaks?;
         if self.waits_for.is_some() {
@@ -207,7 +207,7 @@ impl Consumer {
         Join { request, version: 9, client: Client::default(), member_id_suffix }
     }
 
-    /// It says everything each time; that it goes, without `image`.
+    /// Builds a full heartbeat. `image` is `None` when leaving.
     fn beat(&self, token: Token, member_epoch: i32, image: Option<&MetadataImage>) -> Event {
         let topic_partitions = image.map(|image| {
             let topics = by_topic(&self.reads).filter_map(|(topic, partitions)| {
@@ -294,7 +294,7 @@ impl Consumer {
                 self.member_id = response.member_id.clone();
                 self.epoch = response.generation_id;
                 let leads = response.leader == response.member_id;
-                // One that came back to a settled group knows nothing of what was assigned.
+                // A static leader that rejoins a stable group does not know the assignment.
                 self.leads = leads
                     .then(|| if response.skip_assignment { Places::new() } else { places(image) });
                 let assigns = leads && !response.skip_assignment;
@@ -363,7 +363,7 @@ impl Consumer {
                 self.epoch = 0;
                 self.reads.clear();
             }
-            // Its old self has yet to be given up, or an older heartbeat was late: it tries again.
+            // The old instance has not expired yet, or an older heartbeat was delayed. The consumer retries.
             ErrorCode::UnreleasedInstanceId | ErrorCode::CoordinatorLoadInProgress => {}
             other => panic!("{other:?} is fatal for a consumer"),
         }
@@ -382,8 +382,7 @@ fn by_topic(places: &Places) -> impl Iterator<Item = (StrBytes, Vec<i32>)> {
     topics.into_iter()
 }
 
-/// One partition after the other to one member after the other. What another one still reads has to wait for the next
-/// generation.
+/// Assigns partitions round-robin. A partition that another member still owns waits for the next generation.
 fn assign(
     members: &[join_group::JoinGroupResponseMember],
     places: &Places,

@@ -1,7 +1,7 @@
-//! Consumers of KIP-848 over a network that loses, doubles and delays, with coordinators that die at any moment.
+//! Randomized tests of KIP-848 consumers with lost, duplicated and delayed messages and coordinator restarts.
 //!
-//! After every step no partition is read by two clients that may believe to own it; once the network is well
-//! again, all partitions are read and every member has come to its part.
+//! After every step, no two live clients own the same partition. After the network heals, all partitions are owned and
+//! every member has reconciled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,21 +26,21 @@ use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;
 
-/// Longer than any history. Who overruns it is put out within its session, as in Kafka, and cannot know.
+/// Longer than any test history. As in Kafka, a member that exceeds it is evicted without noticing.
 const REBALANCE_MS: i32 = 86_400_000;
 
-/// A client as Java's behaves.
+/// A model of the Java consumer.
 #[derive(Debug, Default)]
 struct Consumer {
     is_running: bool,
     epoch: i32,
     reads: Partitions,
-    /// What the coordinator has confirmed to know.
+    /// The owned partitions last reported to the coordinator.
     said: Option<Partitions>,
     connection: u64,
-    /// When the heartbeat was sent that was answered last: so long the coordinator keeps what it reads.
+    /// The send time of the last successful heartbeat. The session lasts at least `SESSION_MS` from then.
     heard_ms: i64,
-    /// The heartbeat that is on its way, and when it was sent.
+    /// The in-flight heartbeat and its send time.
     asked: Option<(Token, i64)>,
 }
 
@@ -60,14 +60,14 @@ struct World {
 #[derive(Debug, Clone)]
 enum Step {
     Beat(usize),
-    /// Requests, answers and orders that are on their way arrive in any order ...
+    /// Delivers a request. Requests, responses and task results arrive in any order.
     Request(usize),
     Answer(usize),
     Solve(usize),
-    /// ... or never.
+    /// Drops a request.
     LoseRequest(usize),
     LoseAnswer(usize),
-    /// A client gives up waiting, and sends it again by another connection. The old one may still arrive.
+    /// A client times out and resends on a new connection. The old request may still arrive.
     Timeout(usize),
     Leave(usize),
     Crash(usize),
@@ -166,13 +166,13 @@ impl World {
         self.check();
     }
 
-    /// Another coordinator takes over. Whoever waits is told so, and what was ordered is forgotten.
+    /// Fails over to a new coordinator, dropping in-flight requests and background tasks.
     fn restart(&mut self) {
         let config = Arc::new(GroupConfig::default());
         let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
         self.machine = machine;
         self.orders.clear();
-        // What was on its way to the old one is lost with its connection.
+        // Requests to the old coordinator are lost with their connections.
         let lost: Vec<Token> = self.requests.drain(..).map(|(token, _)| token).collect();
         for consumer in &mut self.consumers {
             if consumer.asked.is_some_and(|(token, _)| lost.contains(&token)) {
@@ -183,7 +183,7 @@ impl World {
         self.pass(0);
     }
 
-    /// A consumer's name stays when it has crashed: the next one of the name knows nothing.
+    /// Sends a heartbeat. A crashed consumer keeps its member ID but loses all other state.
     fn beat(&mut self, who: usize, epoch: Option<i32>) {
         let count = self.consumers.len();
         let consumer = &mut self.consumers[who % count];
@@ -222,7 +222,7 @@ impl World {
         consumer.said = Some(consumer.reads.clone());
         let beat = Beat::new(request, Client::default(), viewer(consumer.connection));
         if epoch.is_some() {
-            // It reads no more, whether anybody hears of it or not.
+            // The consumer stops even if its leave request is lost.
             *consumer = Consumer::default();
         }
         self.requests.push((token, beat));
@@ -255,7 +255,7 @@ impl World {
     fn check(&self) {
         let mut readers: BTreeMap<(Uuid, i32), usize> = BTreeMap::new();
         for (number, consumer) in self.consumers.iter().enumerate() {
-            // One that nobody has answered for so long may have been given up.
+            // This consumer's session may have expired.
             if !consumer.is_running || self.now_ms - consumer.heard_ms >= SESSION_MS {
                 continue;
             }
@@ -268,7 +268,7 @@ impl World {
         }
     }
 
-    /// Everybody is heard in time from now on.
+    /// Runs all consumers without faults until the group can converge.
     fn heal(&mut self) {
         self.requests.clear();
         self.answers.clear();
@@ -290,7 +290,7 @@ impl World {
         }
     }
 
-    /// These send a heartbeat at the same time, and hear the answer.
+    /// Sends concurrent heartbeats for `members` and delivers the responses.
     fn beat_together(&mut self, members: std::ops::Range<usize>) {
         members.for_each(|who| self.beat(who, None));
         for (token, beat) in std::mem::take(&mut self.requests) {
@@ -299,7 +299,7 @@ impl World {
         while !self.orders.is_empty() {
             self.step(&Step::Solve(0));
         }
-        // The newest first: who takes a partition is not to rely on its last reader hearing sooner.
+        // Deliver the newest first: a new owner must not rely on the old owner getting its response earlier.
         while !self.answers.is_empty() {
             self.step(&Step::Answer(self.answers.len() - 1));
         }
@@ -324,7 +324,7 @@ impl World {
 fn a_thousand_members_come_to_their_parts_though_each_round_has_another_coordinator() {
     let mut world = World::new(1_000);
     world.image = topics(&["t:1000".to_owned()]);
-    // The first ten get everything, and have to give nearly all of it up.
+    // The first ten members get all partitions and must revoke almost all of them.
     for members in [0..10, 0..10, 0..10, 0..10, 10..1_000, 0..10, 0..10, 0..1_000] {
         world.restart();
         world.beat_together(members);

@@ -1,8 +1,8 @@
-//! Consumers of both protocols in one group, which start, stop, come back with the other protocol and commit in
-//! transactions, while topics change and coordinators die.
+//! Randomized tests of a group whose consumers start, stop, switch protocols and commit in transactions, while topics
+//! change and the coordinator restarts.
 //!
-//! After each calm every partition is read by exactly one of them, the group is stable, and all may commit what they
-//! read. On the way the machine holds itself to its invariants, and to what its records say.
+//! After each quiet period, every partition has exactly one owner, the group is stable, and all members can commit.
+//! Every step checks the invariants and that replaying the records gives the same state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use crate::group::machine::Machine;
 use crate::group::order::Order;
 use crate::runtime::StateMachine;
 
-/// Longer than all time-outs of a member that has gone, one after the other.
+/// Longer than the sum of all timeouts of a departed member.
 const CALM_MAX_S: usize = 900;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// The consumer sends what it has to say next, if it runs and does not wait for an answer.
+    /// A running consumer with no request in flight sends its next request.
     Act(usize),
     Start(usize, Protocol),
     Leave(usize),
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// What the consumer reads, by a transaction of its own that ends at once.
+    /// Commits the consumer's partitions in a transaction that ends immediately.
     fn commit(&mut self, who: usize) {
         let (token, producer_id) = (self.token(), i64::try_from(who).unwrap());
         let Some(commit) = self.consumers[who].commit(token, producer_id, &self.image) else {
@@ -217,7 +217,7 @@ impl World {
     }
 }
 
-/// All partitions that there are.
+/// Returns all existing partitions.
 pub(super) fn places(image: &MetadataImage) -> BTreeSet<(StrBytes, i32)> {
     let topics = ["t", "u"].into_iter().filter_map(|name| image.topics.by_name(name));
     let places = topics.flat_map(|topic| {

@@ -1,6 +1,5 @@
-//! What holds after any history: replaying the records gives the state that is live, nobody is
-//! answered twice, and in the end everybody has been answered. The first is checked after every
-//! command by the world of the scripts, which runs these histories too.
+//! Properties of random classic-protocol histories: replaying the records gives the live state, and every request gets
+//! exactly one response. The script runner checks the replay after every command.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! A second machine that sees nothing but the records, to compare the first one with.
+//! A second state machine that only replays records, for comparison with the live one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::runtime::machine::{Entry, MachineRecord};
 pub(super) struct Replica {
     machine: Machine,
     log: Vec<(Entry, Option<Record>)>,
-    /// Those with a record of their own: of others only the offsets are on disk.
+    /// The groups that have a metadata record. Other groups have only offsets on disk.
     written_groups: BTreeSet<StrBytes>,
 }
 
@@ -28,8 +28,7 @@ impl Replica {
         Self { machine, log: Vec::new(), written_groups: BTreeSet::new() }
     }
 
-    /// Follows an outcome of `live`, and holds `live` to it: what is on disk is what replaying
-    /// says, and a group that is at rest has nothing to say beyond it.
+    /// Replays an outcome of `live` and asserts that both machines agree, except for groups in a rebalance.
     pub(super) fn follow(&mut self, live: &Machine, outcome: &Outcome) {
         for record in &outcome.records {
             let (key, value) = record.encode().unwrap();
@@ -63,7 +62,7 @@ impl Replica {
             };
             let is_at_rest = matches!(live_group.state, GroupState::Stable | GroupState::Empty);
             if is_at_rest && self.written_groups.contains(group_id) {
-                // The record of a group is all that a restart knows of it.
+                // A restart restores only the contents of the group's record.
                 let record = |group: &crate::group::classic::group::ClassicGroup| {
                     group.to_record(|member| member.assignment.clone())
                 };
@@ -76,7 +75,7 @@ impl Replica {
         assert!(live.groups.keys().eq(self.machine.groups.keys()));
     }
 
-    /// The machine after a restart: the log replayed from its start.
+    /// Returns a new machine that has replayed the whole log.
     pub(super) fn restart(
         &self,
         config: Arc<GroupConfig>,
@@ -93,7 +92,7 @@ impl Replica {
     }
 }
 
-/// As the loader does it with what it finds in the log.
+/// Replays a log entry in the same way as the loader.
 fn replay(machine: &mut Machine, entry: Entry, record: Option<&Record>) {
     match (entry, record) {
         (Entry::Records, Some(record)) => machine.replay(record),

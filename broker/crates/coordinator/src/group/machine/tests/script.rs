@@ -1,7 +1,7 @@
-//! Runs scripts: prose, commands (`> ...`), and below each command its outcome.
+//! Runs the test scripts, which contain prose, commands (`> ...`) and the outcome below each command.
 //!
-//! A command's arguments are `key=value` pairs and a few bare words; see [`World::run`]. Tokens
-//! are numbered as the requests come: `#3` is what the third request is answered.
+//! Arguments are `key=value` pairs and a few bare words; see [`World::run`]. Requests are numbered in order, so `#3` is
+//! the response to the third request.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
@@ -29,7 +29,7 @@ fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/group/machine/scripts")
 }
 
-/// Compares the script's outcomes with what the machine does now.
+/// Runs a script and compares its expected outcomes with the actual ones.
 pub(super) fn check(name: &str) {
     let path = directory().join(name).with_extension("txt");
     let script = fs::read_to_string(&path).unwrap();
@@ -52,7 +52,7 @@ pub(super) fn assert_all_listed(names: &[&str]) {
     assert_eq!(found, listed);
 }
 
-/// The script with the outcomes as they are now. A line of `=` starts a new world.
+/// Returns the script with the actual outcomes. A line of `=` resets the state.
 fn play(script: &str) -> String {
     let mut world = World::new();
     let mut played = String::new();
@@ -110,7 +110,7 @@ impl World {
         token
     }
 
-    /// Runs one command and gives its outcome, one indented line for each record and reply.
+    /// Runs one command and returns its outcome, with one indented line per record and reply.
     pub(super) fn run(&mut self, line: &str) -> String {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap();
@@ -132,7 +132,7 @@ impl World {
                 let config = Arc::new(self.config.clone());
                 let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
                 self.machine = machine;
-                // The shell has told them all that the coordinator is gone.
+                // The runtime fails all pending requests when a shard closes.
                 self.waiting.clear();
                 self.show(&outcome)
             }
@@ -148,7 +148,7 @@ impl World {
         &self.image
     }
 
-    /// What follows from another image.
+    /// Applies a metadata image and returns the resulting output.
     pub(super) fn learn(&mut self, image: Arc<MetadataImage>) -> String {
         self.image = image;
         self.machine.learn(self.now(), &self.image);
@@ -172,7 +172,7 @@ impl World {
         self.show(&outcome)
     }
 
-    /// Lets time pass until `until_ms`, from deadline to deadline.
+    /// Advances the clock to `until_ms`, running each timer at its deadline.
     fn pass(&mut self, until_ms: i64) -> String {
         let mut shown = String::new();
         while let Some(at_ms) = self.machine.next_deadline().filter(|at_ms| *at_ms <= until_ms) {
@@ -187,7 +187,7 @@ impl World {
         shown
     }
 
-    /// The requests that are still waiting for their answer.
+    /// Returns the requests that have no response yet.
     pub(super) fn unanswered(&self) -> Vec<u64> {
         self.waiting.iter().copied().collect()
     }
@@ -199,7 +199,7 @@ impl World {
         self.replica.follow(&self.machine, outcome);
         let mut shown = show::outcome(outcome);
         for order in &outcome.orders {
-            // The assignor answers at once.
+            // Tasks run synchronously.
             let Order { group_id, epoch, question } = order.clone();
             shown += &format!("  the assignor runs for epoch {epoch}\n");
             let solution = Some(question.solve(|_, _| true));
@@ -209,7 +209,7 @@ impl World {
     }
 }
 
-/// A client by its connection.
+/// Returns a client with this connection number.
 pub(super) fn viewer(connection: u64) -> Viewer {
     let listener = ListenerInfo {
         name: "PLAINTEXT".into(),
@@ -228,7 +228,7 @@ pub(super) fn viewer(connection: u64) -> Viewer {
     })
 }
 
-/// The topics of these names, each with so many partitions: `t:4`. Ids are made of their first letters.
+/// Builds an image from `name:partitions` words such as `t:4`. A topic's ID repeats its first letter.
 pub(super) fn topics(words: &[String]) -> Arc<MetadataImage> {
     let mut records = Vec::new();
     for word in words {
@@ -279,7 +279,7 @@ impl Args {
         self.get(key).map_or(default, |value| value.parse().unwrap())
     }
 
-    /// A list between commas; empty if the key is missing.
+    /// Returns a comma-separated list, or an empty list if the key is missing.
     fn list(&self, key: &str) -> Vec<&str> {
         let items = self.get(key).into_iter().flat_map(|value| value.split(','));
         items.filter(|item| !item.is_empty()).collect()

@@ -1,4 +1,4 @@
-//! What the settings of consumer groups do, from the file of properties to the answer.
+//! Tests of the consumer group configs, from the properties file to the response.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use protocol_codec::ErrorCode;
 use super::script::World;
 use crate::group::GroupConfig;
 
-/// What a broker with these properties tells its coordinator.
+/// Returns the coordinator config of a broker with these properties.
 pub(super) fn configured(properties: &str) -> GroupConfig {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.properties");
@@ -46,7 +46,7 @@ fn consumer_groups_keep_to_their_settings() {
     assert!(!world.run("time 39999").contains("tombstone"));
     assert!(world.run("time 1").contains("tombstone of member a"));
 
-    // A group has settings of its own, within the broker's bounds.
+    // Group configs override the broker's, within the broker's bounds.
     for (set, interval_ms, session_ms) in [("8000", 8_000, 45_000), ("99000", 9_000, 50_000)] {
         let session = if set == "8000" { "45000" } else { "99000" };
         let resource = ConfigResource::new(ConfigResourceType::Group, "g");
@@ -67,7 +67,7 @@ fn consumer_groups_keep_to_their_settings() {
         assert!(world.run("time 1").contains("tombstone of member a"));
     }
 
-    // Who has members of one protocol takes none of the other.
+    // With migration disabled, a non-empty group rejects members of the other protocol.
     world.run("join group=h");
     world.run("join c-1 group=h");
     let refused = world.run("beat a topics=t group=h");
@@ -77,7 +77,7 @@ fn consumer_groups_keep_to_their_settings() {
     assert!(refused.contains(ErrorCode::InconsistentGroupProtocol.name()), "{refused}");
 }
 
-/// What is the same for all the newer protocols is shown with the consumer's.
+/// The interval logic is shared, so only consumer groups exercise it.
 #[test]
 fn groups_keep_their_assignments_for_as_long_as_is_set() {
     const ASKED: &str = "the assignor runs";
@@ -110,7 +110,7 @@ fn groups_keep_their_assignments_for_as_long_as_is_set() {
             assert!(!world.run("beat b topics=t").contains(ASKED));
             assert!(!world.run(&format!("time {}", interval_ms - 1)).contains(ASKED));
             assert!(world.run("time 1").contains(ASKED));
-            // Both are gone before the next round.
+            // Let both sessions expire before the next round.
             world.run("time 50000");
         }
     }

@@ -1,7 +1,7 @@
-//! An application of Kafka Streams whose members come, go and miss answers, with coordinators that die at any moment.
+//! Randomized tests of a streams group whose members join, leave and miss responses while the coordinator restarts.
 //!
-//! After every step no task runs at two members that may believe to have it; in the end all tasks run, and each has its
-//! standby in another process.
+//! After every step, no task is active on two live members. At the end, all tasks are active, and each stateful task
+//! has a standby in another process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,18 +31,18 @@ use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;
 
-/// Longer than any history. Who overruns it is put out within its session, as in Kafka, and cannot know.
+/// Longer than any test history. As in Kafka, a member that exceeds it is evicted without noticing.
 const REBALANCE_MS: i32 = 86_400_000;
 
 #[derive(Debug, Default)]
 struct Member {
     epoch: i32,
     has: Tasks,
-    /// A client that waits in vain comes back by another connection.
+    /// A client reconnects after a lost response.
     connection: u64,
-    /// The port at which its process is reached.
+    /// The port of the member's user endpoint.
     port: Option<u16>,
-    /// When it was answered last.
+    /// When the member last received a response.
     heard_ms: i64,
 }
 
@@ -61,7 +61,7 @@ struct World {
 #[derive(Debug, Clone)]
 enum Step {
     Beat(usize),
-    /// It is heard, and does not hear the answer.
+    /// A heartbeat whose response is lost.
     BeatInVain(usize),
     Leave(usize),
     Crash(usize),
@@ -181,7 +181,7 @@ impl World {
         self.members[who] = Member { connection, ..Member::default() };
     }
 
-    /// Two members are in one process. A member's name stays when it has crashed: the next one knows nothing.
+    /// Sends a heartbeat. Each process has two members. A crashed member keeps its ID but loses all other state.
     fn beat(&mut self, who: usize, epoch: Option<i32>, is_heard: bool) -> Response {
         let member = &self.members[who];
         let member_epoch = epoch.unwrap_or(member.epoch);
@@ -320,7 +320,7 @@ fn streams_groups_keep_to_their_settings() {
     world.pass(1);
     assert_eq!(members(&world), 0);
 
-    // A group has settings of its own, within the broker's bounds.
+    // Group configs override the broker's, within the broker's bounds.
     let resource = ConfigResource::new(ConfigResourceType::Group, "g");
     let records = [
         ("streams.heartbeat.interval.ms", "99000"),
@@ -358,7 +358,7 @@ fn the_threads_of_an_application_are_reached_together() {
     for (member, port) in world.members.iter_mut().zip([7_000, 7_000, 7_001]) {
         member.port = Some(port);
     }
-    // Ports, and how many partitions of `t` are read there.
+    // Returns each port and the number of partitions of `t` that it serves.
     let reached = |world: &mut World| -> Vec<(u16, usize)> {
         for _ in 0..8 {
             (0..3).for_each(|who| drop(world.beat(who, None, true)));
@@ -375,7 +375,7 @@ fn the_threads_of_an_application_are_reached_together() {
     assert_eq!(both.iter().map(|one| one.0).collect::<Vec<_>>(), [7_000, 7_001]);
     assert_eq!(both.iter().map(|one| one.1).sum::<usize>(), 4);
 
-    // It comes back under its name, and cannot be reached any more.
+    // The member rejoins with the same ID but without an endpoint.
     world.crash(2);
     assert_eq!(reached(&mut world).iter().map(|one| one.0).collect::<Vec<_>>(), [7_000]);
 }

@@ -1,4 +1,4 @@
-//! What the assignor promises, for random groups that change from one assignment to the next.
+//! Property tests of the assignor, with random groups that change between assignments.
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -37,7 +37,7 @@ fn with(mut group: Group, assignment: &Assignment) -> Group {
     group
 }
 
-/// Member, role, subtopology, number.
+/// Returns (member, role, subtopology, partition) for every assigned task.
 fn all(assignment: &Assignment) -> impl Iterator<Item = (&StrBytes, Role, &StrBytes, i32)> {
     assignment.iter().flat_map(|(member, tasks)| {
         tasks.iter().flat_map(move |((role, part), numbers)| {
@@ -86,7 +86,7 @@ proptest! {
         prop_assert!(spread(&group, &assignment, |role, _| active(role)) <= 1);
     }
 
-    /// Also while a member with one task more than others comes and goes.
+    /// Reassigning an unchanged group moves no active task, even if some members have one extra.
     #[test]
     fn running_tasks_stay_where_nothing_has_changed(group in group()) {
         let first = assign(&group);
@@ -99,7 +99,7 @@ proptest! {
     }
 }
 
-/// The state of the member that is gone is not built again from nothing.
+/// The departed member's state does not have to be restored from scratch.
 #[test]
 fn a_standby_takes_over() {
     let member = |process: &str| Member { process_id: id(process), ..Member::default() };

@@ -1,5 +1,5 @@
-//! Members that do anything at any time, judged by what they were told: no record is with two of them, none that
-//! was accepted comes again, and in the end each was accepted or given up, and has its dead letter where there are any.
+//! Randomized tests with failing writes and leader changes. No record is held by two members, no accepted record is
+//! redelivered, and every record ends up accepted or archived, with a DLQ record if configured.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +17,19 @@ struct World {
     draw: u64,
     now_ms: i64,
     partition: SharePartition,
-    /// What the share coordinator has.
+    /// The state at the share coordinator.
     kept: KeptState,
-    /// Taken and neither done nor failed.
+    /// The in-flight write.
     writing: Option<KeptState>,
-    /// Which member has which record, and until when.
+    /// The holder and the lock deadline of each acquired record.
     locks: BTreeMap<i64, (usize, i64)>,
     /// Records whose acceptance waits for a write.
     accepting: Vec<(u64, i64)>,
     accepted: BTreeSet<i64>,
     given_up: BTreeSet<i64>,
-    /// Dead letters that are on their way.
+    /// The ranges that wait for their DLQ write.
     burying: Vec<GivenUp>,
-    /// What a member has ever called accepted, and what has its dead letter.
+    /// The offsets that a member has ever accepted or that have a DLQ record.
     accounted: BTreeSet<i64>,
     settings: Settings,
 }
@@ -145,13 +145,13 @@ impl World {
         }
     }
 
-    /// Begins a write, or ends the one that is under way.
+    /// Starts a write, or completes the one in flight.
     fn write(&mut self) {
         let Some(write) = self.writing.take() else {
             self.writing = self.partition.take_write();
             return;
         };
-        // One that failed may have been written all the same.
+        // A write that is reported as failed may still have been applied.
         let (is_written, is_answered) = (self.draw(5) > 0, self.draw(5) > 0);
         if is_written {
             self.kept = merged(&self.kept, &write);
@@ -164,7 +164,7 @@ impl World {
         if is_known {
             self.accepted.extend(ended.iter().map(|(_, offset)| *offset));
         } else if !ended.is_empty() {
-            // Their members do not ask again, and the locks end by themselves.
+            // The members do not retry, so the locks must expire.
             assert!(self.partition.next_deadline().is_some());
         }
     }
@@ -182,7 +182,7 @@ impl World {
         self.locks.retain(|_, (its, _)| *its != member);
     }
 
-    /// Another broker leads from here on.
+    /// Moves leadership to another broker.
     fn load(&mut self) {
         if let Some(write) = self.writing.take()
             && self.draw(2) == 0
@@ -193,7 +193,7 @@ impl World {
         self.locks.clear();
         self.accepting.clear();
         self.burying.clear();
-        // What was given up and not written down comes once more.
+        // Records whose archiving was not persisted are delivered again.
         self.given_up.clear();
     }
 }
@@ -203,7 +203,7 @@ fn play(seed: u64, settings: Settings) {
     for _ in 0..600 {
         world.step();
     }
-    // From here on everything works, and one member accepts all.
+    // From here on there are no failures, and one member accepts everything.
     for _ in 0..10_000 {
         if world.partition.start() == RECORDS {
             break;

@@ -1,4 +1,4 @@
-//! A race between threads in `look_at_followers`, which the single-threaded cluster simulation cannot produce.
+//! A race between threads in `update_hwm_and_isr`, which the single-threaded cluster simulation cannot produce.
 
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
@@ -54,8 +54,8 @@ fn append_one_record(log: &Arc<Log>) {
     log.append_verified(&batch, Verification::Missing, LEADER_EPOCH, RequiredAcks::All, 0).unwrap();
 }
 
-/// An append or an fsync on another thread can advance the high watermark while `look_at_followers` runs. The
-/// follower then lacks a committed record, and the controller could elect it if it joined the ISR.
+/// An append or an fsync on another thread can advance the high watermark while `update_hwm_and_isr` runs. The follower
+/// then lacks a committed record, and the controller could elect it if it joined the ISR.
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
     for (high_watermark, is_proposed) in [(1, true), (2, false)] {
@@ -76,7 +76,7 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
         }
         append_one_record(log);
 
-        // This callback stands in for the other thread. It runs inside `look_at_followers`, after the first read of
+        // This callback stands in for the other thread. It runs inside `update_hwm_and_isr`, after the first read of
         // the high watermark and before the proposal.
         let same_log = log.clone();
         let committed = Committed::UpTo(high_watermark);

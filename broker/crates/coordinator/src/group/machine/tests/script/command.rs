@@ -1,4 +1,4 @@
-//! The commands of the scripts, as events. The group is `g` unless `group=` says otherwise.
+//! Parses script commands into events. The default for `group=` is `g`.
 
 use bytes::Bytes;
 use protocol_codec::data::{ConsumerProtocolSubscription, encode_with_version};
@@ -121,7 +121,9 @@ fn join(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     Event::Join(world.token(), Box::new(join))
 }
 
-/// `beat MEMBER [epoch= topics=t+u pattern= owned=t:0+1,u:0 instance= assignor= rack= connection=]`; `owned=` alone is nothing.
+/// `beat MEMBER [epoch= topics=t+u pattern= owned=t:0+1,u:0 instance= assignor= rack= connection=]`
+///
+/// An empty `owned=` means no partitions.
 fn beat(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     let topics = args.get("topics");
     let topics = topics.map(|topics| topics.split('+').map(StrBytes::from).collect());
@@ -223,7 +225,7 @@ fn identity(text: &str) -> leave_group::MemberIdentity {
     }
 }
 
-/// A producer id, and after a dot its epoch.
+/// Parses `ID[.EPOCH]`.
 fn producer(text: &str) -> (i64, i16) {
     let (id, epoch) = text.split_once('.').unwrap_or((text, "0"));
     (id.parse().unwrap(), epoch.parse().unwrap())
@@ -234,12 +236,12 @@ fn partition(text: &str) -> (StrBytes, i32) {
     (topic.into(), index.parse().unwrap())
 }
 
-/// `id=N`: a topic id made of N; zero without.
+/// Returns the topic ID that repeats the byte `id=N`, or the zero ID.
 fn topic_id(args: &Args) -> Uuid {
     Uuid::from_bytes([args.number("id", 0); 16])
 }
 
-/// A consumer's metadata: `t+u` subscribes to t and u. `!` is something unreadable.
+/// Encodes a subscription: `t+u` subscribes to t and u, and `!` gives malformed bytes.
 fn subscription(topics: &str) -> Bytes {
     if topics == "!" {
         return Bytes::from_static(b"!");

@@ -1,4 +1,4 @@
-//! Outcomes as the scripts write them: one line for each record, then one for each reply.
+//! Formats outcomes for the test scripts: one line per record, then one per reply.
 
 use bytes::Bytes;
 use protocol_codec::coordinator_records::consumer_offsets::consumer_group_current_member_assignment::TopicPartitions;
@@ -97,7 +97,7 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
     format!("{what} {of}: {says}")
 }
 
-/// `[t:0+1]`: topics by their first letters.
+/// Formats partitions as `[t:0+1]`, with each topic's first letter.
 fn parts<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> String {
     let topics = topics.map(|(topic_id, partitions)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
@@ -152,7 +152,7 @@ fn show_answer(answer: &Answer) -> String {
             show_offsets(answer)
         }
         Answer::Unverified(_) => "needs verification".to_owned(),
-        // `share/tests.rs` speaks with share groups.
+        // Share groups are tested in `share/tests.rs`.
         Answer::ShareHeartbeat(_) | Answer::DescribeShares(_) | Answer::ShareStates(_) => {
             format!("{answer:?}")
         }
